@@ -14,10 +14,10 @@ import (
 // Detector starts an election as soon as a majority of the voters suspects the leader. A follower
 // suspects a leader whose port refuses connections, or that has sent nothing for one election
 // timeout. The leader's next request ends the suspicion, and so does a port that no longer refuses.
-// If a majority's tests of the leader fail, each of them ignores it and suspects it too.
+// If a majority's checks of the leader fail, each of them ignores it and suspects it too.
 type Detector struct {
 	config Config
-	test   leaderTest
+	check  leaderCheck
 	// suspected is the leader's last request before the latest suspicion, or nil.
 	suspected atomic.Pointer[rafttransport.Contact]
 }
@@ -28,7 +28,7 @@ type cause string
 const (
 	refusal cause = "its port refuses connections"
 	silence cause = "it has sent nothing for an election timeout"
-	// These are the failures of a test.
+	// These are the failures of a check.
 	unreachable cause = "its heartbeats arrive, but calls do not reach it; check the firewall of its Raft port"
 	stall       cause = "its heartbeats arrive, but it commits nothing; check the followers' disks and the network's MTU"
 )
@@ -36,15 +36,15 @@ const (
 // NewDetector returns a Detector that suspects no leader until [Detector.Run] is called.
 func NewDetector(c Config) *Detector {
 	d := &Detector{config: c}
-	d.test = leaderTest{config: c, isSuspected: d.suspects, failed: make(chan struct{}, 1)}
+	d.check = leaderCheck{config: c, isSuspected: d.suspects, failed: make(chan struct{}, 1)}
 	return d
 }
 
 // Run monitors each leader until ctx ends.
 func (d *Detector) Run(ctx context.Context) {
-	var tests sync.WaitGroup
-	defer tests.Wait()
-	tests.Go(func() { d.test.run(ctx) })
+	var checks sync.WaitGroup
+	defer checks.Wait()
+	checks.Go(func() { d.check.run(ctx) })
 	for {
 		c, why := d.awaitFailure(ctx)
 		if ctx.Err() != nil {
@@ -67,11 +67,11 @@ func (d *Detector) Opinion(ctx context.Context, term uint64) (Opinion, error) {
 }
 
 // hasWorkingLeader reports whether this server still hears a leader, and the leader of term has not
-// failed its test. Unlike a suspicion, that does not wait for Raft.
+// failed its check. Unlike a suspicion, that does not wait for Raft.
 func (d *Detector) hasWorkingLeader(term uint64) bool {
 	c, _ := d.config.Transport.Contact()
 	heard := time.Since(c.At) < d.config.Election
-	return heard && !d.suspects(term) && d.test.result(term) == ""
+	return heard && !d.suspects(term) && d.check.result(term) == ""
 }
 
 // ownOpinion returns this server's opinion of the leader of term.
@@ -82,12 +82,12 @@ func (d *Detector) ownOpinion(ctx context.Context, term uint64) (Opinion, error)
 	}
 	return Opinion{
 		Server: d.config.Server, Suspects: d.suspects(term), LastTerm: s.LastTerm, LastIndex: s.LastIndex,
-		Tests: true, TestFailed: d.test.result(term) != "",
+		Tests: true, TestFailed: d.check.result(term) != "",
 	}, nil
 }
 
-// ReachesLeader reports whether this server has reached the leader of term in its last test, if any.
-func (d *Detector) ReachesLeader(term uint64) bool { return d.test.unreached.Load() != term }
+// ReachesLeader reports whether this server has reached the leader of term in its last check, if any.
+func (d *Detector) ReachesLeader(term uint64) bool { return d.check.unreached.Load() != term }
 
 // suspects reports whether this server suspects the leader of term.
 func (d *Detector) suspects(term uint64) bool {
@@ -109,14 +109,14 @@ func (d *Detector) awaitFailure(ctx context.Context) (c rafttransport.Contact, w
 	due := time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var nextPoll <-chan time.Time // nil unless the leader fails its test
+	var nextPoll <-chan time.Time // nil unless the leader fails its check
 	for {
 		select {
-		case <-d.test.failed:
+		case <-d.check.failed:
 			nextPoll = time.After(0)
 		case <-nextPoll:
 			c, current := t.Contact()
-			if why = d.test.result(c.Term); why == "" || !current {
+			if why = d.check.result(c.Term); why == "" || !current {
 				continue
 			}
 			if last, ok := d.ignoreIfAgreed(ctx, c, why); ok {
@@ -144,7 +144,7 @@ func (d *Detector) awaitFailure(ctx context.Context) (c rafttransport.Contact, w
 	}
 }
 
-// ignoreIfAgreed polls the other voters about a leader that has failed its test. If they agree, it
+// ignoreIfAgreed polls the other voters about a leader that has failed its check. If they agree, it
 // ignores the leader for long enough to choose a candidate, and returns the leader's last request.
 func (d *Detector) ignoreIfAgreed(ctx context.Context, c rafttransport.Contact, why cause) (last rafttransport.Contact, ok bool) {
 	if list, voters := d.poll(ctx, c); !agreeOnFailure(list, voters, why) {

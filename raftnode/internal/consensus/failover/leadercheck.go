@@ -11,50 +11,50 @@ import (
 	"github.com/berth/berth/raftnode/internal/consensus/rafttransport"
 )
 
-// testInterval is the time between two tests of a working leader.
-const testInterval = time.Second
+// checkInterval is the time between two checks of a working leader.
+const checkInterval = time.Second
 
-// testTimeout is how long a leader may fail to respond or to commit. The extra second covers two
+// checkTimeout is how long a leader may fail to respond or to commit. The extra second covers two
 // retransmissions by TCP.
-func (c *Config) testTimeout() time.Duration { return c.Election + time.Second }
+func (c *Config) checkTimeout() time.Duration { return c.Election + time.Second }
 
-// leaderTest is a follower's test of a leader whose heartbeats arrive. Those show little: they are
-// small, and use connections that the leader has opened. The test writes nothing to the log.
-type leaderTest struct {
+// leaderCheck is a follower's check of a leader whose heartbeats arrive. Those show little: they are
+// small, and use connections that the leader has opened. The check writes nothing to the log.
+type leaderCheck struct {
 	config Config
-	// isSuspected reports whether the leader of term is already suspected, and needs no test.
+	// isSuspected reports whether the leader of term is already suspected, and needs no check.
 	isSuspected func(term uint64) bool
-	failure     atomic.Pointer[testFailure] // nil if the last test passed
-	unreached   atomic.Uint64               // the term whose leader did not respond to the last test, for any reason
-	failed      chan struct{}               // size one; signals a failure
-	// used is the stall that the leader of usedTerm reported in the last test, if it passed. A stall and
+	failure     atomic.Pointer[checkFailure] // nil if the last check passed
+	unreached   atomic.Uint64                // the term whose leader did not respond to the last check, for any reason
+	failed      chan struct{}                // size one; signals a failure
+	// used is the stall that the leader of usedTerm reported in the last check, if it passed. A stall and
 	// calls that then hang share one timeout. Only run uses these fields.
 	used     time.Duration
 	usedTerm uint64
 }
 
-type testFailure struct {
+type checkFailure struct {
 	term uint64
 	why  cause
 }
 
-// result returns why the leader of term has failed its last test, or "".
-func (l *leaderTest) result(term uint64) cause {
+// result returns why the leader of term has failed its last check, or "".
+func (l *leaderCheck) result(term uint64) cause {
 	if f := l.failure.Load(); f != nil && f.term == term {
 		return f.why
 	}
 	return ""
 }
 
-// run tests each leader until ctx ends.
-func (l *leaderTest) run(ctx context.Context) {
+// run checks each leader until ctx ends.
+func (l *leaderCheck) run(ctx context.Context) {
 	c := &l.config
-	for wait := testInterval; ctxtime.Wait(ctx, wait); {
-		wait = testInterval
+	for wait := checkInterval; ctxtime.Wait(ctx, wait); {
+		wait = checkInterval
 		var why cause
 		contact, current := c.Transport.Contact()
 		if current && !l.isSuspected(contact.Term) && slices.Contains(c.Voters(), c.Server) {
-			why, wait = l.test(ctx, contact)
+			why, wait = l.check(ctx, contact)
 		} else {
 			l.unreached.Store(noTerm)
 			l.used = 0
@@ -63,7 +63,7 @@ func (l *leaderTest) run(ctx context.Context) {
 			l.failure.Store(nil)
 			continue
 		}
-		l.failure.Store(&testFailure{contact.Term, why})
+		l.failure.Store(&checkFailure{contact.Term, why})
 		select {
 		case l.failed <- struct{}{}:
 		default:
@@ -71,10 +71,10 @@ func (l *leaderTest) run(ctx context.Context) {
 	}
 }
 
-// test returns why the leader has failed, or "", and the time until the next test.
-func (l *leaderTest) test(ctx context.Context, contact rafttransport.Contact) (why cause, next time.Duration) {
+// check returns why the leader has failed, or "", and the time until the next check.
+func (l *leaderCheck) check(ctx context.Context, contact rafttransport.Contact) (why cause, next time.Duration) {
 	c, leader := &l.config, contact.Leader
-	timeout := c.testTimeout()
+	timeout := c.checkTimeout()
 	if l.usedTerm == contact.Term {
 		timeout = max(timeout-l.used, c.callTimeout())
 	}
@@ -89,9 +89,9 @@ func (l *leaderTest) test(ctx context.Context, contact rafttransport.Contact) (w
 		l.unreached.Store(noTerm)
 	}
 	switch {
-	case err == nil && stalled < c.testTimeout():
+	case err == nil && stalled < c.checkTimeout():
 		l.used, l.usedTerm = stalled, contact.Term
-		return "", min(testInterval, c.testTimeout()-stalled)
+		return "", min(checkInterval, c.checkTimeout()-stalled)
 	case err == nil:
 		return stall, c.callTimeout()
 	case !paused && l.reachesMajority(ctx, leader):
@@ -101,7 +101,7 @@ func (l *leaderTest) test(ctx context.Context, contact rafttransport.Contact) (w
 }
 
 // call calls the leader until it responds or timeout expires.
-func (l *leaderTest) call(ctx context.Context, leader string, timeout time.Duration) (stalled time.Duration, err error) {
+func (l *leaderCheck) call(ctx context.Context, leader string, timeout time.Duration) (stalled time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
@@ -114,9 +114,9 @@ func (l *leaderTest) call(ctx context.Context, leader string, timeout time.Durat
 
 // reachesMajority reports whether this server and those that accept a new connection from it are a
 // majority without the leader. Otherwise, as with expired certificates, each successor would fail too.
-func (l *leaderTest) reachesMajority(ctx context.Context, leader string) bool {
+func (l *leaderCheck) reachesMajority(ctx context.Context, leader string) bool {
 	c := &l.config
-	ctx, cancel := context.WithTimeout(ctx, c.testTimeout())
+	ctx, cancel := context.WithTimeout(ctx, c.checkTimeout())
 	defer cancel()
 	voters := c.Voters()
 	var missing atomic.Int64

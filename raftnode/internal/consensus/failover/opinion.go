@@ -12,8 +12,8 @@ type Opinion struct {
 	Suspects bool
 	// LastTerm and LastIndex identify the last entry of its log.
 	LastTerm, LastIndex uint64
-	// Tests is false if the voter is too old to test its leader. TestFailed is true if the leader has
-	// failed its last test.
+	// Tests is false if the voter is too old to check its leader. TestFailed is true if the leader has
+	// failed its last check.
 	Tests, TestFailed bool
 }
 

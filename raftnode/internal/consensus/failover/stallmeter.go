@@ -7,7 +7,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/consensus/rafttransport"
 )
 
-// StallMeter is the leader's side of its followers' test. It has no timer, and measures only when a
+// StallMeter is the leader's side of its followers' check. It has no timer, and measures only when a
 // follower calls. It does not depend on a tenure, because a leader may fail to commit even its Start
 // entry. It is safe for concurrent use.
 type StallMeter struct {
@@ -42,23 +42,23 @@ func (m *StallMeter) Measure() time.Duration {
 	case !pending, commit != m.commit, m.config.Transport.SendsNeededSnapshot():
 		m.stalled = 0
 	case m.waiting && waiting:
-		m.stalled += min(time.Since(m.at), testInterval) // a longer gap may be a pause
+		m.stalled += min(time.Since(m.at), checkInterval) // a longer gap may be a pause
 	}
 	m.at, m.commit = time.Now(), commit
 	m.waiting = waiting
 	return m.stalled
 }
 
-// FailedWithin reports whether this server's last test as the leader was in the past d, and found it
+// FailedWithin reports whether this server's last check as the leader was in the past d, and found it
 // stalled.
 func (m *StallMeter) FailedWithin(d time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.stalled >= m.config.testTimeout() && time.Since(m.at) < d
+	return m.stalled >= m.config.checkTimeout() && time.Since(m.at) < d
 }
 
-// JustFailed reports whether this server has failed as the leader so recently that its own test of the
+// JustFailed reports whether this server has failed as the leader so recently that its own check of the
 // successor may have no result yet.
 func (m *StallMeter) JustFailed() bool {
-	return m.FailedWithin(testInterval + 2*m.config.testTimeout())
+	return m.FailedWithin(checkInterval + 2*m.config.checkTimeout())
 }
