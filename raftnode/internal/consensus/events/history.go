@@ -105,7 +105,7 @@ func (r *Ring) WasSettled(id placement.Identity, epoch placement.Epoch, upTo uin
 		}
 		lived = settled == epoch
 		// reached its start, or it ended while pending
-		known = lived || e.Epoch == epoch && (e.Type == Placed || e.Was == placement.Pending)
+		known = lived || (e.Epoch == epoch && (e.Type == Placed || e.Was == placement.Pending))
 		return !known
 	})
 	return lived || !known

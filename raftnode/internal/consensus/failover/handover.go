@@ -67,7 +67,14 @@ func (h *Handover) try(ctx context.Context, term uint64, probes *sync.WaitGroup,
 	var faster []string
 	var took time.Duration
 	if voters := c.Voters(); len(voters) > majority(len(voters)) {
-		faster, took = diskRace{probe: h.probe, leader: c.Server, followers: without(voters, c.Server), least: c.Election, tasks: probes}.run(ctx)
+		race := diskRace{
+			probe:     h.probe,
+			leader:    c.Server,
+			followers: without(voters, c.Server),
+			least:     c.Election,
+			tasks:     probes,
+		}
+		faster, took = race.run(ctx)
 	}
 	logs := c.opinions(ctx, faster, term)
 	if ctx.Err() != nil {
@@ -107,5 +114,6 @@ func (h *Handover) Problem() string {
 		h.successor.CompareAndSwap(successor, nil)
 		return ""
 	}
-	return fmt.Sprintf("%s handed leadership to %s because its disk is slow: a log write takes %v", h.config.Server, *successor, took.Round(time.Millisecond))
+	return fmt.Sprintf("%s handed leadership to %s because its disk is slow: a log write takes %v",
+		h.config.Server, *successor, took.Round(time.Millisecond))
 }

@@ -67,7 +67,13 @@ func WithConfig(f func(*raftgroup.Config)) Option {
 // NewCluster starts n servers. The caller must close the cluster.
 func NewCluster(t testing.TB, n int, options ...Option) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, Net: raftnodetest.NewNetwork(), Timing: raftgroup.LAN, change: func(*raftgroup.Config) {}, Address: map[string]string{}}
+	c := &Cluster{
+		t:       t,
+		Net:     raftnodetest.NewNetwork(),
+		Timing:  raftgroup.LAN,
+		change:  func(*raftgroup.Config) {},
+		Address: map[string]string{},
+	}
 	for _, o := range options {
 		o(c)
 	}
@@ -301,7 +307,8 @@ func (c *Cluster) Agree() *snapshot.View {
 		if same {
 			for i, v := range views {
 				if v.Digest() != views[0].Digest() || v.RecomputeDigest() != views[0].Digest() {
-					c.t.Fatalf("at index %d %s has digest %v, %s has %v", v.Index, nodes[i].Name, v.Digest(), nodes[0].Name, views[0].Digest())
+					c.t.Fatalf("at index %d %s has digest %v, %s has %v",
+						v.Index, nodes[i].Name, v.Digest(), nodes[0].Name, views[0].Digest())
 				}
 			}
 			return views[0]
@@ -380,5 +387,6 @@ func (n *Node) Header() raft.RPCHeader {
 
 // TimeoutNow tells a server to start an election, as in a leadership transfer.
 func (n *Node) TimeoutNow(server string) error {
-	return n.Group.Transport().TimeoutNow(raft.ServerID(server), raft.ServerAddress(server), &raft.TimeoutNowRequest{RPCHeader: n.Header()}, &raft.TimeoutNowResponse{})
+	return n.Group.Transport().TimeoutNow(raft.ServerID(server), raft.ServerAddress(server),
+		&raft.TimeoutNowRequest{RPCHeader: n.Header()}, &raft.TimeoutNowResponse{})
 }

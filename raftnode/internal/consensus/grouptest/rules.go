@@ -65,7 +65,9 @@ func (r *Rules) match(from, to string, m raftgroup.Message, answered bool) (*Rul
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, x := range r.list {
-		if x.From != "" && x.From != from || x.To != "" && x.To != to || x.Answers != answered {
+		otherSender := x.From != "" && x.From != from
+		otherReceiver := x.To != "" && x.To != to
+		if otherSender || otherReceiver || x.Answers != answered {
 			continue
 		}
 		if x.Kinds == nil || slices.Contains(x.Kinds, m) {

@@ -88,7 +88,9 @@ func (t *stockTransport) call(id raft.ServerID, m raftgroup.Message, f func() er
 	return t.Rules.pass(t.from, string(id), m, true)
 }
 
-func (t *stockTransport) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+func (t *stockTransport) AppendEntries(
+	id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
+) error {
 	m := rafttransport.Append
 	if q.PrevLogEntry == 0 && q.LeaderCommitIndex == 0 && len(q.Entries) == 0 {
 		m = rafttransport.Heartbeat
@@ -100,11 +102,15 @@ func (t *stockTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress
 	return nil, raft.ErrPipelineReplicationNotSupported // another test covers the pipeline's defect
 }
 
-func (t *stockTransport) RequestVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
+func (t *stockTransport) RequestVote(
+	id raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse,
+) error {
 	return t.call(id, rafttransport.Vote, func() error { return t.NetworkTransport.RequestVote(id, a, q, r) })
 }
 
-func (t *stockTransport) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
+func (t *stockTransport) RequestPreVote(
+	id raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse,
+) error {
 	return t.call(id, rafttransport.PreVote, func() error { return t.NetworkTransport.RequestPreVote(id, a, q, r) })
 }
 
@@ -183,5 +189,6 @@ func (s *Stock) Others(not ...*StockNode) []*StockNode {
 // TimeoutNow tells a server to start an election, as in a leadership transfer.
 func (n *StockNode) TimeoutNow(server string) error {
 	header := raft.RPCHeader{ProtocolVersion: 3, ID: []byte(n.Name), Addr: []byte(n.Name + ":1")}
-	return n.trans.TimeoutNow(raft.ServerID(server), raft.ServerAddress(server+":1"), &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
+	return n.trans.TimeoutNow(raft.ServerID(server), raft.ServerAddress(server+":1"),
+		&raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 }

@@ -110,7 +110,7 @@ func (b *batcher) submit(ctx context.Context, t *Tenure, commands [][]byte, j *p
 	switch {
 	case b.closed:
 		return nil, ErrClosed
-	case b.tenure == nil || t != nil && t != b.tenure:
+	case b.tenure == nil || (t != nil && t != b.tenure):
 		return nil, ErrNotLeader
 	case ctx.Err() != nil:
 		// Invariant: a tenure's decisions are proposed only in that tenure (F1). Its context is
@@ -320,7 +320,7 @@ func (b *batcher) run(ctx context.Context) {
 func (b *batcher) nextBatch() *batch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.tenure == nil || b.paused || b.queue.front() == nil && !b.urgentLocked() {
+	if b.tenure == nil || b.paused || (b.queue.front() == nil && !b.urgentLocked()) {
 		return nil
 	}
 	if b.unfinished > 0 && b.queue.canWait() && !b.urgentLocked() {

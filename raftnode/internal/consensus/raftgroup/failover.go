@@ -23,7 +23,12 @@ type Failover struct {
 func newFailover(g *Group, writes *failover.WriteTimer) *Failover {
 	f := &Failover{group: g}
 	c := failover.Config{
-		Server: g.config.Server, Election: g.config.Timing.Election, Voters: f.voters, Transport: g.trans, Peers: g.config.Peers, Logger: g.config.Logger,
+		Server:    g.config.Server,
+		Election:  g.config.Timing.Election,
+		Voters:    f.voters,
+		Transport: g.trans,
+		Peers:     g.config.Peers,
+		Logger:    g.config.Logger,
 	}
 	f.detector, f.handover = failover.NewDetector(c), failover.NewHandover(c, writes, g.config.Stores.Probe)
 	f.stalls, f.config = failover.NewStallMeter(c, writes), c
@@ -66,10 +71,10 @@ var (
 	errTransferring = errors.New("a leadership transfer is in progress")
 )
 
-// ReachesLeader reports whether this server has reached the leader of term in its last test, if any.
+// ReachesLeader reports whether this server has reached the leader of term in its last check, if any.
 func (f *Failover) ReachesLeader(term uint64) bool { return f.detector.ReachesLeader(term) }
 
-// JustFailed reports whether this server has just failed its followers' test as the leader.
+// JustFailed reports whether this server has just failed its followers' check as the leader.
 func (f *Failover) JustFailed() bool { return f.stalls.JustFailed() }
 
 // Opinion returns this server's opinion of the leader of term.
@@ -116,7 +121,12 @@ func (f *Failover) resign(t *Tenure, successor string) error {
 		return err
 	}
 	now, timing := time.Now(), g.config.Timing
-	g.leader.resigned.Store(&resignation{term: t.Term, successor: successor, until: now.Add(2 * timing.Election), expires: now.Add(3 * timing.Stall)})
+	g.leader.resigned.Store(&resignation{
+		term:      t.Term,
+		successor: successor,
+		until:     now.Add(2 * timing.Election),
+		expires:   now.Add(3 * timing.Stall),
+	})
 	g.leader.reportLost(t)
 	return nil
 }

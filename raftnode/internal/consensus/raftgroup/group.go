@@ -249,7 +249,8 @@ func (g *Group) Leader() (server string, term uint64) {
 	_, id := g.raft.LeaderWithID()
 	server, term = string(id), g.raft.CurrentTerm()
 	if r != nil {
-		if pending := term == r.term || term == r.term+1 && server == ""; pending && time.Now().Before(r.expires) {
+		pending := term == r.term || (term == r.term+1 && server == "")
+		if pending && time.Now().Before(r.expires) {
 			return r.successor, r.term + 1
 		}
 		g.leader.resigned.CompareAndSwap(r, nil) // Raft may lose that leader without a new term
@@ -417,5 +418,10 @@ func (g *Group) Counters() Counters {
 	g.batcher.mu.Lock()
 	waiting := g.batcher.queue.len()
 	g.batcher.mu.Unlock()
-	return Counters{Applied: g.machine.applied.Load(), Batches: g.batcher.batches.Load(), EmptyBatches: g.batcher.emptyBatches.Load(), Waiting: waiting}
+	return Counters{
+		Applied:      g.machine.applied.Load(),
+		Batches:      g.batcher.batches.Load(),
+		EmptyBatches: g.batcher.emptyBatches.Load(),
+		Waiting:      waiting,
+	}
 }

@@ -100,7 +100,7 @@ func (h *replayHorizon) isNew(index, term uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	// An entry of a later term has replaced one that was never committed.
-	if index <= h.committed || index <= h.lastIndex && term <= h.lastTerm {
+	if index <= h.committed || (index <= h.lastIndex && term <= h.lastTerm) {
 		return false
 	}
 	h.caughtUp.Store(true) // a server that leads first gets no request

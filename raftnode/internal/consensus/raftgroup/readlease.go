@@ -134,7 +134,7 @@ func removalIn(v *snapshot.View, outputs []*fsm.Output) uint64 {
 }
 
 func removes(c fsm.Change) bool {
-	return c.Type == fsm.MemberEnded || c.Type == fsm.PlacementChanged && c.Entry.Phase == placement.Tombstone
+	return c.Type == fsm.MemberEnded || (c.Type == fsm.PlacementChanged && c.Entry.Phase == placement.Tombstone)
 }
 
 // Age returns an upper bound on the staleness of v: it includes every write that was acknowledged

@@ -274,7 +274,9 @@ func (l *leadershipMonitor) begin(ctx context.Context) {
 		wallClock: replicatedTime{v.Time, now},
 		lease: lease.Begin(lease.Started{
 			Term: out.Term, Index: out.Index, Barrier: v.Barrier,
-			FormerReadLease: time.Duration(out.FormerReadLease), MaxReadLease: time.Duration(v.Cluster.MaxReadLease), ReadLease: g.config.ReadLease,
+			FormerReadLease: time.Duration(out.FormerReadLease),
+			MaxReadLease:    time.Duration(v.Cluster.MaxReadLease),
+			ReadLease:       g.config.ReadLease,
 		}, now),
 	}
 	t.ctx, t.cancel = context.WithCancelCause(ctx)

@@ -84,7 +84,14 @@ func (b *batch) recordTraces(future raft.ApplyFuture, err error) {
 }
 
 func (b *batch) trace(future raft.ApplyFuture, err error) batchTrace {
-	l := batchTrace{dequeued: b.dequeuedAt, term: b.tenure.Term, commands: len(b.items), bytes: len(b.data), err: err, published: time.Now()}
+	l := batchTrace{
+		dequeued:  b.dequeuedAt,
+		term:      b.tenure.Term,
+		commands:  len(b.items),
+		bytes:     len(b.data),
+		err:       err,
+		published: time.Now(),
+	}
 	if err != nil {
 		return l
 	}

@@ -40,7 +40,9 @@ func appendKeyOf(req *raft.AppendEntriesRequest) appendKey {
 
 // serve fills in resp and returns true if the peer does not need req. It may block first. deposed
 // reports whether Raft is about to stop replicating to the peer.
-func (k *emptyAppendCache) serve(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, deposed func() bool) bool {
+func (k *emptyAppendCache) serve(
+	id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, deposed func() bool,
+) bool {
 	if len(req.Entries) > 0 {
 		return false
 	}

@@ -56,7 +56,8 @@ func (l *asyncLog) StoreLogs(list []*raft.Log) error {
 	if err := l.awaitSync(wholeLog); err != nil {
 		return err
 	}
-	if len(list) == 0 || !l.allowed(list[0].Term) || slices.ContainsFunc(list, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
+	notCommand := func(e *raft.Log) bool { return e.Type != raft.LogCommand }
+	if len(list) == 0 || !l.allowed(list[0].Term) || slices.ContainsFunc(list, notCommand) {
 		l.blocksRaft.Store(true)
 		defer l.blocksRaft.Store(false)
 		return l.store.StoreLogs(list)

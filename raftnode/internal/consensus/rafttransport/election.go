@@ -80,7 +80,9 @@ func outranks(a, b *raft.RequestPreVoteRequest) bool {
 
 // RequestPreVote implements [raft.WithPreVote]. It reports a denial if this server has yielded
 // meanwhile: see candidacyGuard.
-func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *Transport) RequestPreVote(
+	id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if t.config.Abstains() { // it could not win, but its election would raise the others' terms
 		return errAbstains
 	}

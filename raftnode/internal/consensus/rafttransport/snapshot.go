@@ -282,7 +282,10 @@ func (s *outboundSnapshot) abort() {
 
 // sendSnapshot sends a snapshot and waits for the response, or until the transfer is known to be
 // lost.
-func (t *Transport) sendSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *Transport) sendSnapshot(
+	id raft.ServerID, to raft.ServerAddress,
+	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	// Raft reuses req and resp after an early return
 	reqCopy, respCopy, done := *req, raft.InstallSnapshotResponse{}, make(chan error, 1)
 	source := &outboundSnapshot{data: data, lastRead: time.Now()}

@@ -29,7 +29,9 @@ func (t *Transport) Nominate(server string) error {
 // sendTimeoutNow tells a server to start an election. Raft rejects all entries until this call
 // returns. The timeout must still cover a new connection: if the leader gave up and appended an entry,
 // the candidate would lose.
-func (t *Transport) sendTimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t *Transport) sendTimeoutNow(
+	id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse,
+) error {
 	reqCopy := *req // carries the current last index: see isStaleTimeoutNow
 	reqCopy.Addr = fmt.Appendf(nil, "%s %d", req.Addr, t.raft.Load().LastIndex())
 	return t.call(id, TimeoutNow, func() error {
@@ -58,7 +60,7 @@ func (t *Transport) isStaleTimeoutNow(req *raft.TimeoutNowRequest) bool {
 	_, text, _ := strings.Cut(string(req.Addr), " ")
 	index, err := strconv.ParseUint(text, 10, 64)
 	r := t.raft.Load()
-	return r == nil || err == nil && r.LastIndex() > index
+	return r == nil || (err == nil && r.LastIndex() > index)
 }
 
 var errNoResponse = errors.New("request abandoned: the peer does not respond")

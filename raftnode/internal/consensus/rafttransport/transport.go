@@ -95,7 +95,7 @@ type Transport struct {
 	inbound      atomic.Pointer[inboundSnapshot]              // nil unless Raft is receiving a snapshot
 	outbound     sync.Map                                     // the IDs of the peers to which Raft is sending a snapshot
 	backlog      []raft.RPC                                   // the requests that arrived during a write; only consume uses it
-	senders      *worker.Pool                                 // runs the AppendEntries RPCs, including abandoned ones, and the leader's syncs
+	senders      *worker.Pool                                 // runs AppendEntries RPCs, even abandoned ones, and the leader's syncs
 	tasks        sync.WaitGroup                               // all other goroutines
 
 	peers *reachability
@@ -206,7 +206,9 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 }
 
 // AppendEntries sends entries or a heartbeat.
-func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if isHeartbeat(req) {
 		return t.sendHeartbeat(id, to, req, resp)
 	}
@@ -245,7 +247,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 
 // sendHeartbeat sends a heartbeat. Raft must count a peer that is receiving a snapshot as reachable.
 // If the majority depends on that peer, the leader would otherwise step down during every transfer.
-func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) sendHeartbeat(
+	id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if t.async.failed.Load() { // Raft would notice only at its next write
 		return errDeposed
 	}
@@ -261,7 +265,9 @@ func (t *Transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *
 // sendEntries sends entries and waits for the response, or until a heartbeat to the peer fails.
 // Abandoned entries may still arrive. That is safe, because Raft tolerates delayed and duplicated
 // messages.
-func (t *Transport) sendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) sendEntries(
+	id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	lost, err := t.peers.watchFailure(id)
 	if err != nil {
 		return err
@@ -365,7 +371,10 @@ func (t *Transport) Connect(server string) {
 }
 
 // InstallSnapshot implements [raft.Transport].
-func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID, to raft.ServerAddress,
+	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	t.retention.snapshotSent(id, req.LastLogIndex)
 	t.outbound.Store(id, nil)
 	defer t.outbound.Delete(id)

@@ -158,7 +158,9 @@ func (t *Transport) prepareCandidacy(term uint64) bool {
 }
 
 // RequestVote implements [raft.Transport].
-func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *Transport) RequestVote(
+	id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	if votes := t.earlyVotes.Load(); votes != nil {
 		if v := (*votes)[id]; v != nil && v.request.Term == req.Term {
 			<-v.done
@@ -169,7 +171,9 @@ func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *ra
 	return t.sendVoteRequest(id, to, req, resp)
 }
 
-func (t *Transport) sendVoteRequest(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *Transport) sendVoteRequest(
+	id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	begin := time.Now()
 	err := t.call(id, Vote, func() error {
 		return t.retryPooled(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })

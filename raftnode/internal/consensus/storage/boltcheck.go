@@ -170,7 +170,9 @@ func (c *boltChecker) page(id uint64, keys keyRange) error {
 func (c *boltChecker) elements(b []byte, keys keyRange) error {
 	le := binary.LittleEndian
 	flags, n := le.Uint16(b[8:]), int(le.Uint16(b[10:]))
-	if flags != boltBranch && flags != boltLeaf || flags == boltBranch && n == 0 {
+	knownType := flags == boltBranch || flags == boltLeaf
+	emptyBranch := flags == boltBranch && n == 0
+	if !knownType || emptyBranch {
 		return fmt.Errorf("invalid page: %d elements, type %x", n, flags)
 	}
 	if boltPageHeader+n*boltElement > len(b) {
@@ -195,7 +197,9 @@ func (c *boltChecker) elements(b []byte, keys keyRange) error {
 		if err != nil {
 			return err
 		}
-		if order := bytes.Compare(k, least); order < 0 || order == 0 && i > 0 || keys.to != nil && bytes.Compare(k, keys.to) >= 0 {
+		order := bytes.Compare(k, least)
+		tooLow := order < 0 || (order == 0 && i > 0) // only the first key may equal the start of the range
+		if tooLow || (keys.to != nil && bytes.Compare(k, keys.to) >= 0) {
 			return fmt.Errorf("the key of element %d is out of order", i)
 		}
 		least = k

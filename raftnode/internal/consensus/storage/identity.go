@@ -77,13 +77,15 @@ func (d *Dir) LoadIdentity() (id Identity, ok bool, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		for _, name := range []string{logFile, journalFile, voteFile} {
 			if n, err := d.size(name); err != nil || n >= 0 {
-				return id, false, errors.Join(err, fmt.Errorf("%s: %w: there is a %s, but no %s", d.path, ErrIncomplete, name, identityFile))
+				return id, false, errors.Join(err,
+					fmt.Errorf("%s: %w: there is a %s, but no %s", d.path, ErrIncomplete, name, identityFile))
 			}
 		}
 		// Deleting only the files leaves the snapshot directories behind. The server must not start
 		// from them, because they may belong to any cluster.
-		if left, err := os.ReadDir(d.file(snapshotsDir)); len(left) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return id, false, errors.Join(err, fmt.Errorf("%s: %w: there are %s, but no %s", d.path, ErrIncomplete, snapshotsDir, identityFile))
+		if left, err := os.ReadDir(d.file(snapshotsDir)); len(left) > 0 || (err != nil && !errors.Is(err, fs.ErrNotExist)) {
+			return id, false, errors.Join(err,
+				fmt.Errorf("%s: %w: there are %s, but no %s", d.path, ErrIncomplete, snapshotsDir, identityFile))
 		}
 		return id, false, nil
 	}
@@ -94,7 +96,8 @@ func (d *Dir) LoadIdentity() (id Identity, ok bool, err error) {
 		return id, false, &CorruptError{Path: d.file(identityFile), What: "not a valid identity record", Err: err}
 	}
 	if id.Format != identityFormat {
-		return id, false, fmt.Errorf("%s has format %d, but this version only supports format %d", d.file(identityFile), id.Format, identityFormat)
+		return id, false, fmt.Errorf("%s has format %d, but this version only supports format %d",
+			d.file(identityFile), id.Format, identityFormat)
 	}
 	if encoded, err := id.encode(); err != nil || !bytes.Equal(encoded, b) {
 		return id, false, &CorruptError{Path: d.file(identityFile), What: "checksum mismatch", Err: err}

@@ -406,7 +406,8 @@ func (j *journal) write(payload []byte, last uint64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.seq, j.nextBlock = seq, (at+2*parts)%journalBlocks
-	j.records = append(slices.DeleteFunc(j.records, func(r journalRecord) bool { return r.seq < from }), journalRecord{seq, 2 * parts, last})
+	j.records = slices.DeleteFunc(j.records, func(r journalRecord) bool { return r.seq < from })
+	j.records = append(j.records, journalRecord{seq, 2 * parts, last})
 	return nil
 }
 

@@ -60,7 +60,10 @@ func (j *journal) recover() error {
 				continue
 			}
 			if last != 0 && l.Index != last+1 {
-				return &CorruptError{Path: j.path, What: fmt.Sprintf("journal continues at entry %d, but the log ends at %d", l.Index, last)}
+				return &CorruptError{
+					Path: j.path,
+					What: fmt.Sprintf("journal continues at entry %d, but the log ends at %d", l.Index, last),
+				}
 			}
 			j.tail, last = append(j.tail, l), l.Index
 		}

@@ -74,7 +74,8 @@ func CheckRestore(path string) error {
 		}
 	}
 	interrupted := slices.Contains(names, restoringFile) || slices.Equal(names, []string{restoringFile + ".tmp"})
-	if len(names) == 0 || interrupted && !slices.ContainsFunc(names, isForeignFile) {
+	canStartOver := interrupted && !slices.ContainsFunc(names, isForeignFile)
+	if len(names) == 0 || canStartOver {
 		return nil
 	}
 	return fmt.Errorf("%s: %w: it contains %s", path, ErrNotEmpty, names[0])
@@ -82,7 +83,8 @@ func CheckRestore(path string) error {
 
 // isForeignFile reports whether name is a file that a restore does not create.
 func isForeignFile(name string) bool {
-	return !slices.Contains([]string{restoringFile, identityFile, logFile, journalFile, voteFile, snapshotsDir}, strings.TrimSuffix(name, ".tmp"))
+	own := []string{restoringFile, identityFile, logFile, journalFile, voteFile, snapshotsDir}
+	return !slices.Contains(own, strings.TrimSuffix(name, ".tmp"))
 }
 
 // Restore creates the data directory of a single-server cluster whose state is view, and verifies
@@ -105,7 +107,8 @@ func Restore(path string, id Identity, view *snapshot.View, on Progress) (err er
 	if err := CheckRestore(path); err != nil { // check again, now that the directory is locked
 		return err
 	}
-	if err := d.writeFile(restoringFile, []byte("berth snapshot restore is writing this directory; a server cannot use it yet\n")); err != nil {
+	const notice = "berth snapshot restore is writing this directory; a server cannot use it yet\n"
+	if err := d.writeFile(restoringFile, []byte(notice)); err != nil {
 		return err
 	}
 	if err := d.clearForRestore(); err != nil {

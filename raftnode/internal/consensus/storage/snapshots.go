@@ -165,7 +165,9 @@ func (s *Snapshots) verifyMetadata() error {
 	for _, e := range entries {
 		id := e.Name()
 		var term, index, made uint64
-		if n, _ := fmt.Sscanf(id, "%d-%d-%d", &term, &index, &made); n != 3 || s.restored != nil && index <= s.restored.Index || s.bad[id] != nil {
+		n, _ := fmt.Sscanf(id, "%d-%d-%d", &term, &index, &made)
+		superseded := s.restored != nil && index <= s.restored.Index
+		if n != 3 || superseded || s.bad[id] != nil {
 			continue
 		}
 		b, err := os.ReadFile(filepath.Join(s.dir, id, metaFile))

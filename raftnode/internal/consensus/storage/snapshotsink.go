@@ -17,7 +17,10 @@ import (
 const syncChunkBytes = 4 << 20
 
 // Create starts a new snapshot.
-func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
+func (s *Snapshots) Create(
+	version raft.SnapshotVersion, index, term uint64,
+	configuration raft.Configuration, configurationIndex uint64, trans raft.Transport,
+) (raft.SnapshotSink, error) {
 	defer s.lockDirectory()()
 	sink := &sealingSink{store: s, index: index}
 	err := s.write(func() (err error) {

@@ -86,7 +86,8 @@ func (s *Stores) check() error {
 	var same raft.Log
 	conflicts := snapshotIndex != 0 && s.Log.get(snapshotIndex, &same) == nil && same.Term != restored.Term
 	// Raft would leave a gap in the log, or never match the leader's
-	if last != 0 && last < snapshotIndex || conflicts {
+	endsEarlier := last != 0 && last < snapshotIndex
+	if endsEarlier || conflicts {
 		return s.Log.DeleteRange(first, last)
 	}
 	if first <= snapshotIndex+1 && (first != 0 || len(bad) == 0) {
