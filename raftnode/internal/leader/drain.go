@@ -59,7 +59,12 @@ func (p *drainPacer) consume(n int) {
 
 // updatePacers returns a pacer for each member with a drain rate. It reuses those in old whose rate
 // is unchanged.
-func updatePacers(v *snapshot.View, leaving map[placement.Incarnation]bool, old map[placement.Incarnation]*drainPacer, now lease.Instant) map[placement.Incarnation]*drainPacer {
+func updatePacers(
+	v *snapshot.View,
+	leaving map[placement.Incarnation]bool,
+	old map[placement.Incarnation]*drainPacer,
+	now lease.Instant,
+) map[placement.Incarnation]*drainPacer {
 	paces := map[placement.Incarnation]*drainPacer{}
 	for inc := range leaving {
 		m := v.Incarnation(inc)

@@ -77,18 +77,19 @@ type Driver struct {
 	startedAt lease.Instant  // the wait for leases of previous leaders counts from here
 	tasks     sync.WaitGroup // the goroutines that Run waits for
 
-	acked         chan struct{}                                                       // signals an acknowledgment from a read-lease holder
-	pushing       atomic.Bool                                                         // a batch to advance the barrier is in flight
-	pushedRemoval atomic.Uint64                                                       // index of the newest removal that has caused such a batch
-	drain         drainer                                                             // evicts the placements of draining and blocked members
-	keeper        *keeper                                                             // places kept identities again
-	record        recordUpdater                                                       // lowers the lease durations in the cluster record
-	isolating     serialTask                                                          // proposes what faults has found
-	waking        serialTask                                                          // places the identities whose alarms are due
-	displacing    serialTask                                                          // runs the steps of Displaced
-	outages       outageDetector                                                      // finds kinds whose members were all down at once
-	owned         ownedScanner                                                        // finds placements for which their owner gets no order
-	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]orders.Backlog] // by kind
+	acked         chan struct{}  // signals an acknowledgment from a read-lease holder
+	pushing       atomic.Bool    // a batch to advance the barrier is in flight
+	pushedRemoval atomic.Uint64  // index of the newest removal that has caused such a batch
+	drain         drainer        // evicts the placements of draining and blocked members
+	keeper        *keeper        // places kept identities again
+	record        recordUpdater  // lowers the lease durations in the cluster record
+	isolating     serialTask     // proposes what faults has found
+	waking        serialTask     // places the identities whose alarms are due
+	displacing    serialTask     // runs the steps of Displaced
+	outages       outageDetector // finds kinds whose members were all down at once
+	owned         ownedScanner   // finds placements for which their owner gets no order
+
+	backlogs atomic.Pointer[map[string]map[placement.Incarnation]orders.Backlog] // by kind
 
 	mu struct {
 		sync.Mutex
@@ -461,7 +462,8 @@ func (d *Driver) Acknowledged() {
 func (d *Driver) pushBarrier(ctx context.Context) {
 	v := d.group.View()
 	oldest, newest := v.OldestRemoval(), d.tenure.NewestRemoval()
-	if oldest == 0 || d.tenure.Barrier(v) < oldest && newest <= d.pushedRemoval.Load() || !d.pushing.CompareAndSwap(false, true) {
+	if oldest == 0 || (d.tenure.Barrier(v) < oldest && newest <= d.pushedRemoval.Load()) ||
+		!d.pushing.CompareAndSwap(false, true) {
 		return
 	}
 	d.pushedRemoval.Store(newest)

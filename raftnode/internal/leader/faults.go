@@ -44,7 +44,8 @@ func (d *Driver) isolationStep(ctx context.Context, now lease.Instant) {
 	summaries := f.failures.Step(now)
 	d.mu.Unlock()
 	for _, s := range summaries {
-		d.config.Logger.Warn("activations failed", "kind", s.Identity.Kind, "count", s.Count, "example", s.Identity.String(), "member", string(s.Member), "failure", s.Failure)
+		d.config.Logger.Warn("activations failed", "kind", s.Identity.Kind, "count", s.Count,
+			"example", s.Identity.String(), "member", string(s.Member), "failure", s.Failure)
 	}
 	if len(commands)+len(changes) > 0 {
 		d.isolating.start(&d.tasks, func() {
@@ -74,7 +75,8 @@ func (d *Driver) proposeHealth(ctx context.Context, changes []isolation.HealthCh
 		switch c := &changes[i]; {
 		case o.Err != nil || o.Result.Verdict != placement.Done:
 		case c.Health == placement.Unhealthy:
-			log.Warn("member is unhealthy and will be skipped", "member", string(c.Member), "kind", c.Kind, "last_failure", c.LastFailure.String())
+			log.Warn("member is unhealthy and will be skipped",
+				"member", string(c.Member), "kind", c.Kind, "last_failure", c.LastFailure.String())
 		case c.Health == placement.Healthy:
 			log.Info("member is healthy again", "member", string(c.Member), "kind", c.Kind)
 		}
@@ -91,7 +93,8 @@ func (d *Driver) recordDeaths(ctx context.Context, incarnations []placement.Inca
 		proposeEach(ctx, d.Offers, part, func(b *fsm.Block) fsm.Body { return b })
 	}
 	for _, b := range blocks {
-		d.config.Logger.Warn("identity blocked", "identity", b.Identity.String(), "for", (time.Duration(b.Lasts) * time.Millisecond).String(), "reason", b.Reason)
+		d.config.Logger.Warn("identity blocked", "identity", b.Identity.String(),
+			"for", (time.Duration(b.Lasts) * time.Millisecond).String(), "reason", b.Reason)
 	}
 	for _, b := range lifts {
 		d.config.Logger.Info("identity unblocked", "identity", b.Identity.String(), "reason", b.Reason)

@@ -56,7 +56,7 @@ func (o *outageDetector) step(v *snapshot.View, livenessOf func(placement.Incarn
 		}
 		kinds[kind] = k
 		best := k.observe(livenessOf)
-		if best == responding || best == ended && !k.expired {
+		if best == responding || (best == ended && !k.expired) {
 			k.restart(v, kind)
 			continue
 		}

@@ -27,7 +27,8 @@ func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 	v := d.group.View()
 	own := &fsm.LowerLeases{ReadLease: uint64(d.config.ReadLease), MemberTTL: uint64(d.config.MemberTTL)}
 	longest := max(v.Cluster.MaxReadLease, v.Cluster.MaxMemberTTL)
-	if v.Cluster.MaxReadLease <= own.ReadLease && v.Cluster.MaxMemberTTL <= own.MemberTTL || now < d.startedAt.Add(lease.Stretch(time.Duration(longest))) {
+	nothingToLower := v.Cluster.MaxReadLease <= own.ReadLease && v.Cluster.MaxMemberTTL <= own.MemberTTL
+	if nothingToLower || now < d.startedAt.Add(lease.Stretch(time.Duration(longest))) {
 		return
 	}
 	// The next check retries a rejected command if it is still needed.

@@ -211,7 +211,12 @@ func (l *lane) finish(m moment, owner fsm.AlarmOwner, next uint64, failure strin
 func (l *lane) fail(m moment, id placement.Identity, o openOrder, why string) {
 	earlier := l.attempts[id.Key].failures
 	backoff := min(backoffMin<<min(earlier, 16), backoffMax)
-	l.attempts[id.Key] = attempt{failures: earlier + 1, lastFailure: why, retryAt: m.now.Add(backoff), hung: m.now.Sub(o.opened) >= hangTime}
+	l.attempts[id.Key] = attempt{
+		failures:    earlier + 1,
+		lastFailure: why,
+		retryAt:     m.now.Add(backoff),
+		hung:        m.now.Sub(o.opened) >= hangTime,
+	}
 	// One such result is normal: the owner has set the same deadline again during the call.
 	if why != failureNotLater || earlier > 0 {
 		l.failures++

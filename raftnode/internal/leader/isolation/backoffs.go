@@ -69,7 +69,12 @@ func (b *Backoffs) Step(v *snapshot.View, now lease.Instant, limit int) (command
 		if len(commands) >= limit {
 			return false
 		}
-		commands = append(commands, &fsm.Block{Subject: block.Subject, By: block.By, Reason: block.Reason, Until: block.Since + placement.CrashBackoffMinMs})
+		commands = append(commands, &fsm.Block{
+			Subject: block.Subject,
+			By:      block.By,
+			Reason:  block.Reason,
+			Until:   block.Since + placement.CrashBackoffMinMs,
+		})
 		return true
 	})
 	return commands

@@ -83,7 +83,13 @@ func NewDeaths(v *snapshot.View, now lease.Instant) *Deaths {
 	d := &Deaths{hosts: map[placement.Incarnation]*host{}, suspects: map[placement.Identity]*suspect{}}
 	for b := range v.Blocks() {
 		if lasts := longBlock(&b); lasts > 0 {
-			d.suspects[b.Identity] = &suspect{deaths: deathsFree + 1, followed: followedMin, block: lasts, blocked: true, expires: now.Add(lasts + suspectRetention)}
+			d.suspects[b.Identity] = &suspect{
+				deaths:   deathsFree + 1,
+				followed: followedMin,
+				block:    lasts,
+				blocked:  true,
+				expires:  now.Add(lasts + suspectRetention),
+			}
 		}
 	}
 	return d
@@ -156,14 +162,16 @@ func (d *Deaths) Observe(c *fsm.Change, now lease.Instant) {
 // Separate decides about the order for a new pending placement. If until is after now, the leader
 // must hold the order back until then. If divert is set, it should pass the identity to its next
 // candidate instead.
-func (d *Deaths) Separate(v *snapshot.View, id placement.Identity, e placement.Entry, now lease.Instant) (until lease.Instant, divert bool) {
+func (d *Deaths) Separate(
+	v *snapshot.View, id placement.Identity, e placement.Entry, now lease.Instant,
+) (until lease.Instant, divert bool) {
 	s := d.suspects[id]
 	if s == nil || s.separation == nil {
 		return 0, false
 	}
 	x, owner := s.separation, v.Incarnation(e.Owner)
 	s.separation = nil
-	if owner == nil || !x.anywhere && owner.ID != s.member {
+	if owner == nil || (!x.anywhere && owner.ID != s.member) {
 		return 0, false
 	}
 	if e.Attempt == 0 && hasNextCandidate(v, id, owner) {
@@ -221,7 +229,8 @@ func (d *Deaths) Died(v *snapshot.View, incarnations []placement.Incarnation, no
 		// Members of its kind die without it. It keeps one death, so that two identities that both
 		// kill cannot acquit each other for ever.
 		if b, ok := v.Block(snapshot.Subject{Identity: id}); ok && s.blocked && b.By == fsm.BlockedByCrashes {
-			lifts = append(lifts, newBlock(id, time.Millisecond, fmt.Sprintf("lifted: %s died without it", unexplained[id.Kind][i].member.ID)))
+			reason := fmt.Sprintf("lifted: %s died without it", unexplained[id.Kind][i].member.ID)
+			lifts = append(lifts, newBlock(id, time.Millisecond, reason))
 		}
 		s.deaths, s.followed, s.block, s.blocked, s.separation = 1, 0, s.block/2, false, nil
 	}
@@ -349,7 +358,7 @@ func (d *Deaths) convict(v *snapshot.View, id placement.Identity, x *death) *fsm
 	if s.member != x.member.ID {
 		s.followed++
 	}
-	if x.explained || s.followed > followedMin && s.member != x.member.ID {
+	if x.explained || (s.followed > followedMin && s.member != x.member.ID) {
 		lasts = min(max(2*s.block, blockMin), blockMax)
 	}
 	if v.Cluster.FeatureLevel < fsm.OfferLevel {
@@ -363,7 +372,12 @@ func (d *Deaths) convict(v *snapshot.View, id placement.Identity, x *death) *fsm
 }
 
 func newBlock(id placement.Identity, lasts time.Duration, reason string) *fsm.Block {
-	return &fsm.Block{Subject: snapshot.Subject{Identity: id}, By: fsm.BlockedByCrashes, Lasts: uint64(lasts.Milliseconds()), Reason: reason}
+	return &fsm.Block{
+		Subject: snapshot.Subject{Identity: id},
+		By:      fsm.BlockedByCrashes,
+		Lasts:   uint64(lasts.Milliseconds()),
+		Reason:  reason,
+	}
 }
 
 // Step discards expired suspects, about once per second. Below [fsm.OfferLevel] the state machine

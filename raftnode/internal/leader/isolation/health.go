@@ -90,7 +90,7 @@ func (h *Health) Observe(c *fsm.Change, responsive func(placement.Incarnation) b
 		h.track(c.Member)
 	}
 	failed := c.Failed != nil && c.Failed.Code.Crash()
-	if c.Type != fsm.PlacementChanged || !failed && len(h.records) == 0 {
+	if c.Type != fsm.PlacementChanged || (!failed && len(h.records) == 0) {
 		return
 	}
 	id, subject := c.Identity, memberKind{c.Before.Owner, c.Identity.Kind}
@@ -98,7 +98,7 @@ func (h *Health) Observe(c *fsm.Change, responsive func(placement.Incarnation) b
 	if t == nil && !failed && c.Cause != fsm.CauseConfirm {
 		return
 	}
-	if t == nil || failed && t.confirmed {
+	if t == nil || (failed && t.confirmed) {
 		t = &trail{}
 		delete(h.trails, id)
 	}
@@ -119,7 +119,8 @@ func (h *Health) Observe(c *fsm.Change, responsive func(placement.Incarnation) b
 		t.at, h.trails[id] = now, t
 	case c.Cause == fsm.CauseConfirm:
 		t.owner, t.confirmed, t.at = h.records[subject], true, now
-		if t.owner != nil && t.owner.crashed || slices.ContainsFunc(t.failedOn, func(r *healthRecord) bool { return r.crashed }) {
+		ownerCrashed := t.owner != nil && t.owner.crashed
+		if ownerCrashed || slices.ContainsFunc(t.failedOn, func(r *healthRecord) bool { return r.crashed }) {
 			h.trails[id] = t
 		} else {
 			h.succeeded(id, t)
@@ -160,7 +161,8 @@ func (h *Health) Step(v *snapshot.View, now lease.Instant) (due []HealthChange) 
 	})
 	for subject, r := range h.records {
 		m := v.Incarnation(subject.member)
-		if m == nil || !m.State.Alive() || m.Health(subject.kind) == placement.Healthy && (r.recovered || now.Sub(r.failedAt) > healthRetention) {
+		outdated := r.recovered || now.Sub(r.failedAt) > healthRetention
+		if m == nil || !m.State.Alive() || (m.Health(subject.kind) == placement.Healthy && outdated) {
 			delete(h.records, subject)
 			continue
 		}
@@ -174,7 +176,8 @@ func (h *Health) Step(v *snapshot.View, now lease.Instant) (due []HealthChange) 
 		}
 		if next != is && len(due) < placement.BatchCommandsMax && (!r.reported || v.Cluster.FeatureLevel >= fsm.LifecycleLevel) {
 			r.reported = true
-			due = append(due, HealthChange{fsm.SetHealth{Incarnation: subject.member, Kind: subject.kind, Health: next}, m.ID, r.lastFailure})
+			command := fsm.SetHealth{Incarnation: subject.member, Kind: subject.kind, Health: next}
+			due = append(due, HealthChange{command, m.ID, r.lastFailure})
 		}
 	}
 	return due
@@ -185,7 +188,8 @@ func (r *healthRecord) next(is placement.Health, now lease.Instant) placement.He
 	if is != r.is {
 		r.is, r.since = is, now
 	}
-	r.recovered = r.recovered || is == placement.Probing && now.Sub(r.since) >= probeFor
+	passedProbe := is == placement.Probing && now.Sub(r.since) >= probeFor
+	r.recovered = r.recovered || passedProbe
 	switch {
 	case r.recovered:
 		return placement.Healthy

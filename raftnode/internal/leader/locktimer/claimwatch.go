@@ -53,12 +53,12 @@ func (t *Timer) UnwatchClaim(w *ClaimWatch) (yield bool) {
 	all := t.watches[w.key]
 	_, registered := all[w]
 	delete(all, w)
-	yield = w.decided || w.lingering && w.joined
+	yield = w.decided || (w.lingering && w.joined)
 	for other := range all {
 		yield = yield || !other.lingering
 	}
 	for other := range all {
-		other.decided = other.decided || registered && !yield
+		other.decided = other.decided || (registered && !yield)
 	}
 	if !registered || len(all) > 0 {
 		return yield

@@ -51,7 +51,13 @@ type claimKey struct {
 
 // New returns the Timer of a tenure that starts with g's view. now reads the lease clock.
 func New(g Group, now func() lease.Instant) *Timer {
-	t := &Timer{group: g, now: now, leases: lease.NewSessions(), watches: map[claimKey]map[*ClaimWatch]struct{}{}, joined: map[placement.SessionID]int{}}
+	t := &Timer{
+		group:   g,
+		now:     now,
+		leases:  lease.NewSessions(),
+		watches: map[claimKey]map[*ClaimWatch]struct{}{},
+		joined:  map[placement.SessionID]int{},
+	}
 	t.Resync(g.View())
 	return t
 }
@@ -145,7 +151,8 @@ func (t *Timer) LeaveSession(ctx context.Context, id placement.SessionID, mayRet
 	if !t.abandon(id, mayRetry) {
 		return
 	}
-	proposeEach(ctx, t, []placement.SessionID{id}, func(id placement.SessionID) fsm.Body { return &fsm.CloseSession{Session: id} }, t.retryExpiryLocked)
+	closeSession := func(id placement.SessionID) fsm.Body { return &fsm.CloseSession{Session: id} }
+	proposeEach(ctx, t, []placement.SessionID{id}, closeSession, t.retryExpiryLocked)
 }
 
 // abandon unregisters one call from a session, and reports whether the session must be closed.

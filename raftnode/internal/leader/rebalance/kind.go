@@ -50,7 +50,8 @@ func (b *Balancer) prepare(in *Input, k *kind) {
 		}
 	}
 	k.obstacle = b.obstacle(in, k)
-	if k.credit <= 0 || k.round != nil && k.round.idleSweeps >= idleSweepsMax {
+	stuck := k.round != nil && k.round.idleSweeps >= idleSweepsMax
+	if k.credit <= 0 || stuck {
 		k.restsFor = "a backoff, because nothing could move"
 		if k.credit <= 0 {
 			k.restsFor = fmt.Sprintf("a backoff, because moves failed, the latest one to %s", k.failedTo)
@@ -200,7 +201,12 @@ func (b *Balancer) measure(in *Input, balance *fsm.Balance, k *kind, t fsm.Toler
 	k.status.Uneven, k.status.Members = spread.Uneven, make([]MemberStatus, len(spread.Members))
 	for i, m := range spread.Members {
 		h := b.figures[m.Member.Incarnation]
-		s := MemberStatus{Member: in.View.Incarnation(m.Member.Incarnation), Owned: m.Before, Share: m.Share, LoadIgnored: h != nil && h.ignored}
+		s := MemberStatus{
+			Member:      in.View.Incarnation(m.Member.Incarnation),
+			Owned:       m.Before,
+			Share:       m.Share,
+			LoadIgnored: h != nil && h.ignored,
+		}
 		s.Load, s.HasLoad = h.mean()
 		k.status.Members[i] = s
 	}

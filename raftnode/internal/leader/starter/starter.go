@@ -52,7 +52,12 @@ type Starter struct {
 
 // New returns a starter without identities.
 func New(c Config) *Starter {
-	return &Starter{config: c, attempts: map[placement.Identity]attempt{}, windows: map[laneKey]*window{}, random: rand.New(rand.NewPCG(1, 1))}
+	return &Starter{
+		config:   c,
+		attempts: map[placement.Identity]attempt{},
+		windows:  map[laneKey]*window{},
+		random:   rand.New(rand.NewPCG(1, 1)),
+	}
 }
 
 // outcome is how an identity's last start ended.
