@@ -13,7 +13,7 @@ import (
 func (b *Bootstrapper) toldToJoin(o observation) bool {
 	h := &o.hello
 	hasState := len(h.Servers) > 0 || len(h.BootstrapServers) > 0 || h.hasSlot(b.config.Slot)
-	return hasState && (o.inJoin || h.Cluster == b.config.Cluster) || b.isFirstServerOf(h)
+	return (hasState && (o.inJoin || h.Cluster == b.config.Cluster)) || b.isFirstServerOf(h)
 }
 
 // isFirstServerOf reports whether this server's configuration once formed the sender's cluster: it
@@ -35,7 +35,8 @@ func (b *Bootstrapper) withoutOtherClusters(peers []observation) []observation {
 			return false
 		}
 		if o.hello.Cluster != "" {
-			b.warn(o.handshake.Address, "ignoring a server that does not belong to the cluster in --join-cluster", "server", o.handshake.Server, "cluster", o.hello.Cluster)
+			b.warn(o.handshake.Address, "ignoring a server that does not belong to the cluster in --join-cluster",
+				"server", o.handshake.Server, "cluster", o.hello.Cluster)
 		}
 		return true
 	})

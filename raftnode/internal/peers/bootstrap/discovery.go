@@ -119,7 +119,8 @@ func (b *Bootstrapper) probe(ctx context.Context, address string) {
 		var dns *net.DNSError
 		switch {
 		case errors.As(err, &dns) && !inJoin:
-			b.warn(address, "cannot resolve the host that a peer advertised; if the peer is still running, change its --advertise", "error", err)
+			b.warn(address, "cannot resolve the host that a peer advertised; "+
+				"if the peer is still running, change its --advertise", "error", err)
 		case dns != nil, errors.Is(err, port.ErrNotBerth), errors.Is(err, port.ErrSilent):
 			b.warn(address, "cannot reach peer", "error", err)
 		}
@@ -133,7 +134,8 @@ func (b *Bootstrapper) probe(ctx context.Context, address string) {
 	}
 	b.observe(reply, inJoin)
 	if own := b.cluster(); inJoin && own != "" && reply.Cluster != "" && reply.Cluster != own {
-		b.warn(address, "a --join address belongs to another cluster; to join that cluster, start with an empty --data-dir", "cluster", reply.Cluster)
+		b.warn(address, "a --join address belongs to another cluster; to join that cluster, start with an empty --data-dir",
+			"cluster", reply.Cluster)
 	}
 }
 
@@ -142,7 +144,8 @@ func (b *Bootstrapper) probe(ctx context.Context, address string) {
 func (b *Bootstrapper) observe(g *port.Greeting, inJoin bool) {
 	if b.isSelf(g) { // a clone, or this server under another address
 		var clone hello
-		if b.isClone(g) && json.Unmarshal(g.Hello, &clone) == nil && clone.Uptime > 0 && clone.Uptime+helloTimeout >= time.Since(b.config.Started) {
+		if b.isClone(g) && json.Unmarshal(g.Hello, &clone) == nil &&
+			clone.Uptime > 0 && clone.Uptime+helloTimeout >= time.Since(b.config.Started) {
 			b.server.Stop(b.copiedDataDirError(g.Address))
 		}
 		return
@@ -172,7 +175,8 @@ func (b *Bootstrapper) observe(g *port.Greeting, inJoin bool) {
 			b.server.Stop(b.secondClusterError(g.Server, o.hello.Cluster))
 			return
 		}
-		b.warn(g.Address, "another cluster keeps looking for a server with this name, which it knows with another disk", "server", g.Server, "cluster", o.hello.Cluster)
+		b.warn(g.Address, "another cluster keeps looking for a server with this name, which it knows with another disk",
+			"server", g.Server, "cluster", o.hello.Cluster)
 	}
 	if b.yieldsTo(o) {
 		b.server.Stop(b.foreignClusterError(g.Server, g.Address, o.hello.Cluster))
@@ -226,7 +230,7 @@ func (b *Bootstrapper) checkForeignCluster(t *foreignClusterTimer) {
 // server leads a cluster that is not accidental.
 func (b *Bootstrapper) foreignPeer() (_ observation, found bool) {
 	own := b.cluster()
-	if own == "" || b.server.IsLeader() && !b.mayBeAccidentalCluster() {
+	if own == "" || (b.server.IsLeader() && !b.mayBeAccidentalCluster()) {
 		return observation{}, false
 	}
 	servers := map[string]int{} // by cluster

@@ -37,16 +37,21 @@ func newError(err error, hintFormat string, args ...any) error {
 // its original cluster was down.
 func (b *Bootstrapper) secondClusterError(leader, cluster string) error {
 	name := b.config.Name
-	return newError(fmt.Errorf("%w: %s leads cluster %s and is looking for %s, which has formed its own cluster %s", ErrOtherDisk, leader, cluster, name, b.cluster()),
+	return newError(
+		fmt.Errorf("%w: %s leads cluster %s and is looking for %s, which has formed its own cluster %s",
+			ErrOtherDisk, leader, cluster, name, b.cluster()),
 		"run: berth server remove %s --server ADDRESS, with an address of %s; "+
 			"then start this server with an empty --data-dir under a new name, "+
-			"for example --name %s-2, with --join and the Raft addresses of the others; or, to keep both clusters, start it again unchanged",
+			"for example --name %s-2, with --join and the Raft addresses of the others; "+
+			"or, to keep both clusters, start it again unchanged",
 		name, leader, name)
 }
 
 // foreignClusterError is for a server whose data directory and --join belong to different clusters.
 func (b *Bootstrapper) foreignClusterError(server, address, cluster string) error {
-	return newError(fmt.Errorf("%w: %s belongs to cluster %s, but server %s at %s belongs to cluster %s", ErrForeignCluster, b.config.DataDir, b.cluster(), server, address, cluster),
+	return newError(
+		fmt.Errorf("%w: %s belongs to cluster %s, but server %s at %s belongs to cluster %s",
+			ErrForeignCluster, b.config.DataDir, b.cluster(), server, address, cluster),
 		"check --data-dir and --join: they refer to different clusters; "+
 			"to join the running cluster, start with an empty --data-dir, and keep %s: "+
 			"it may hold the last copy of its cluster's state, which berth snapshot save --data-dir can read; "+
@@ -62,9 +67,13 @@ func (b *Bootstrapper) otherDiskError(source string) error {
 	if len(b.config.Join) == 0 { // without --join it would form its own cluster
 		join = " with --join and the Raft addresses of the others,"
 	}
-	return newError(fmt.Errorf("%w: according to %s, %s has or had a data directory other than %s", ErrOtherDisk, source, name, b.config.DataDir),
+	return newError(
+		fmt.Errorf("%w: according to %s, %s has or had a data directory other than %s",
+			ErrOtherDisk, source, name, b.config.DataDir),
 		"if that directory still exists, start with it; if its disk is lost, "+
-			"run berth server remove %s, and start this server%s with an empty --data-dir under a new name, for example --name %s-2", name, join, name)
+			"run berth server remove %s, and start this server%s with an empty --data-dir under a new name, "+
+			"for example --name %s-2",
+		name, join, name)
 }
 
 // copiedDataDirError is for a server that has found a clone of itself. Both would vote, and each

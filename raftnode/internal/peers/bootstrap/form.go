@@ -105,7 +105,8 @@ func (b *Bootstrapper) formOrJoin(delayOver bool) (done bool, err error) {
 			return b.join(o, peers)
 		}
 		if o.hello.hasSlot(b.config.Slot) {
-			b.warn(o.handshake.Address, "not joining a cluster that has this slot, because it is not in --join; if it is this server's cluster, add the address to --join",
+			b.warn(o.handshake.Address, "not joining a cluster that has this slot, because it is not in --join; "+
+				"if it is this server's cluster, add the address to --join",
 				"server", o.handshake.Server, "cluster", o.hello.Cluster)
 		}
 		// A peer that has just joined does not know its cluster's servers yet, and Raft's
@@ -133,7 +134,9 @@ func (b *Bootstrapper) join(via observation, peers []observation) (done bool, er
 			if !o.inJoin {
 				continue
 			}
-			return false, newError(fmt.Errorf("%w: %s belongs to cluster %s, but %s belongs to cluster %s", ErrForming, via.handshake.Server, cluster, o.handshake.Server, o.hello.Cluster),
+			return false, newError(
+				fmt.Errorf("%w: %s belongs to cluster %s, but %s belongs to cluster %s",
+					ErrForming, via.handshake.Server, cluster, o.handshake.Server, o.hello.Cluster),
 				"--join must name servers of one cluster")
 		}
 		if slices.Contains(o.hello.Removed, b.config.Name) {
@@ -165,7 +168,9 @@ func (b *Bootstrapper) join(via observation, peers []observation) (done bool, er
 func (b *Bootstrapper) formWithPeers(peers []observation, delayOver bool) (done bool, err error) {
 	bootstrapServers := b.formingServers()
 	if len(bootstrapServers) > b.config.Expect {
-		return false, newError(fmt.Errorf("%w: found %d with empty disks (%s), expected %d", errTooManyServers, len(bootstrapServers), strings.Join(serverNames(bootstrapServers), ", "), b.config.Expect),
+		return false, newError(
+			fmt.Errorf("%w: found %d with empty disks (%s), expected %d",
+				errTooManyServers, len(bootstrapServers), strings.Join(serverNames(bootstrapServers), ", "), b.config.Expect),
 			"set --expect to the number of servers that form the cluster, the same on all; servers that start later join automatically")
 	}
 	if len(bootstrapServers) < b.config.Expect {

@@ -39,7 +39,8 @@ func (b *Bootstrapper) Greet(kind port.Kind, from *port.Greeting) port.Greeting 
 	case reply.Cluster == "":
 		return reject(port.ReasonNoCluster, "%s has no cluster yet", name)
 	case from.Cluster != reply.Cluster:
-		return reject(port.ReasonOtherCluster, "%s belongs to cluster %s, but %s belongs to cluster %s", name, reply.Cluster, from.Server, from.Cluster)
+		return reject(port.ReasonOtherCluster, "%s belongs to cluster %s, but %s belongs to cluster %s",
+			name, reply.Cluster, from.Server, from.Cluster)
 	case from.To != name:
 		return reject(port.ReasonOtherServer, "this server is %s", name)
 	}

@@ -95,7 +95,11 @@ func (b *Bootstrapper) formingServers() []storage.BootstrapServer {
 	list := []storage.BootstrapServer{b.asBootstrapServer()}
 	for _, o := range b.peers.recent() {
 		if o.hello.isForming() {
-			list = append(list, storage.BootstrapServer{Server: o.handshake.Server, Incarnation: o.handshake.Incarnation, Address: o.handshake.Address})
+			list = append(list, storage.BootstrapServer{
+				Server:      o.handshake.Server,
+				Incarnation: o.handshake.Incarnation,
+				Address:     o.handshake.Address,
+			})
 		}
 	}
 	slices.SortFunc(list, func(x, y storage.BootstrapServer) int {

@@ -38,9 +38,11 @@ func (b *Bootstrapper) describeWait() string {
 		return fmt.Sprintf("sees %d of the %d servers that must form the cluster (%s); start the others, with the same --join and --expect",
 			len(seen), b.config.Expect, strings.Join(seen, ", "))
 	case b.probes.active():
-		return fmt.Sprintf("forms no cluster, because %s of another cluster is looking for it; add that server to --join, or remove this one from that cluster", b.probes.lastSender())
+		return fmt.Sprintf("forms no cluster, because %s of another cluster is looking for it; "+
+			"add that server to --join, or remove this one from that cluster", b.probes.lastSender())
 	}
-	return fmt.Sprintf("waits until the servers (%s) all see each other; if this lasts, check their --join and --advertise", strings.Join(seen, ", "))
+	return fmt.Sprintf("waits until the servers (%s) all see each other; "+
+		"if this lasts, check their --join and --advertise", strings.Join(seen, ", "))
 }
 
 func (f probeFailure) describe() string {
@@ -54,7 +56,9 @@ func (f probeFailure) describe() string {
 	switch text := f.err.Error(); {
 	case unresolved:
 		next = "correct DNS or " + origin
-	case strings.Contains(text, "x509: certificate is valid for"), strings.Contains(text, "IP SANs"), strings.Contains(text, "not valid for any names"):
+	case strings.Contains(text, "x509: certificate is valid for"),
+		strings.Contains(text, "IP SANs"),
+		strings.Contains(text, "not valid for any names"):
 		next = origin + " must name a host in that server's certificate: correct it, or issue a certificate with that --host"
 	case mtls.Failed(f.err) && strings.Contains(text, "certificate"):
 		next = "each server needs a valid server certificate from the same CA: check --tls-cert and --tls-ca on both"

@@ -41,7 +41,12 @@ type observation struct {
 
 // newPeerTable returns a table that starts with the given addresses, by server name.
 func newPeerTable(addresses map[string]string) *peerTable {
-	t := &peerTable{observations: map[string]observation{}, lastAddress: map[string]string{}, failures: map[string]probeFailure{}, joinEndpoints: map[string][]string{}}
+	t := &peerTable{
+		observations:  map[string]observation{},
+		lastAddress:   map[string]string{},
+		failures:      map[string]probeFailure{},
+		joinEndpoints: map[string][]string{},
+	}
 	maps.Copy(t.lastAddress, addresses)
 	return t
 }

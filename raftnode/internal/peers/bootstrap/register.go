@@ -57,7 +57,8 @@ func (b *Bootstrapper) KeepRegistered(ctx context.Context, g *raftgroup.Group, r
 				b.probe(ctx, s.RaftAddress) // either this server moved, or a clone runs there
 			}
 			if err := b.register(ctx, g, r); isTooOld(err) {
-				return fmt.Errorf("%w: the cluster rejected this server, which supports feature level %d", fsm.ErrFeatureLevel, r.Record.FeatureLevel)
+				return fmt.Errorf("%w: the cluster rejected this server, which supports feature level %d",
+					fsm.ErrFeatureLevel, r.Record.FeatureLevel)
 			} else if err != nil && ctx.Err() == nil {
 				b.config.Logger.Debug("registration failed; retrying", "error", err)
 				if status.Code(err) == codes.ResourceExhausted { // retries will not help
@@ -135,7 +136,7 @@ func (b *Bootstrapper) finishJoin(g *raftgroup.Group) error {
 	case !ok && id.Joining && slices.Contains(g.Servers(), raftgroup.Server{Name: id.Server, Voter: true}):
 		// The leader never promotes a joining server, so an earlier incarnation was the voter.
 		return b.otherDiskError("the cluster's log")
-	case !ok || s.Incarnation == id.Incarnation && !id.Joining:
+	case !ok || (s.Incarnation == id.Incarnation && !id.Joining):
 		return nil
 	case s.Removed: // if it was removed before it registered, the record has no incarnation
 		return b.removedError("the cluster's state")

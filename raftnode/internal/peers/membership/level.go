@@ -40,7 +40,8 @@ func (m *Manager) RaiseLevel(ctx context.Context, g *raftgroup.Group, level uint
 		return previous, false, err
 	}
 	if results[0].Verdict == placement.Done {
-		m.config.Logger.Info("raised the feature level; versions that lack it can no longer run in this cluster", "from", previous, "to", level, "cause", cause)
+		m.config.Logger.Info("raised the feature level; versions that lack it can no longer run in this cluster",
+			"from", previous, "to", level, "cause", cause)
 	}
 	return previous, results[0].Verdict.OK(), nil
 }

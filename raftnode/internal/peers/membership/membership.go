@@ -68,7 +68,12 @@ type Manager struct {
 
 // New returns a Manager.
 func New(c Config) *Manager {
-	return &Manager{config: c, changing: make(chan struct{}, 1), changed: make(chan struct{}, 1), warnings: throttle.New[string](time.Minute)}
+	return &Manager{
+		config:   c,
+		changing: make(chan struct{}, 1),
+		changed:  make(chan struct{}, 1),
+		warnings: throttle.New[string](time.Minute),
+	}
 }
 
 // InConfiguration reports whether Raft's configuration includes a server.
@@ -119,7 +124,8 @@ func (m *Manager) Admit(ctx context.Context, g *raftgroup.Group, s snapshot.Serv
 			return fmt.Errorf("server %s was removed", s.Name)
 		}
 		if g.View().ServerCount() >= snapshot.ServersMax {
-			return fmt.Errorf("add server %s: %w: the cluster already has %d server names, including removed servers; only a restore from a snapshot clears them",
+			return fmt.Errorf("add server %s: %w: the cluster already has %d server names, including removed servers; "+
+				"only a restore from a snapshot clears them",
 				s.Name, snapshot.ErrLimit, snapshot.ServersMax)
 		}
 	}
@@ -291,7 +297,10 @@ func (m *Manager) Remove(ctx context.Context, g *raftgroup.Group, name string) e
 		return err
 	}
 	if err := retireName(ctx, g, name); err != nil {
-		return &raftgroup.UnknownError{Term: t.Term, Err: fmt.Errorf("%s has left the Raft configuration, but is not marked as removed yet: %w", name, err)}
+		return &raftgroup.UnknownError{
+			Term: t.Term,
+			Err:  fmt.Errorf("%s has left the Raft configuration, but is not marked as removed yet: %w", name, err),
+		}
 	}
 	return nil
 }

@@ -28,7 +28,8 @@ func NewName(slot string) string { return slot + "." + strings.ToLower(rand.Text
 // that was started or restored under that name can be replaced. No name belongs to the empty slot.
 func InSlot(name, slot string) bool {
 	suffix, ok := strings.CutPrefix(name, slot+".")
-	return slot != "" && (name == slot || ok && len(suffix) == suffixLength && strings.Trim(suffix, suffixAlphabet) == "")
+	generated := ok && len(suffix) == suffixLength && strings.Trim(suffix, suffixAlphabet) == ""
+	return slot != "" && (name == slot || generated)
 }
 
 // vacateSlot removes the other servers in the slot of a non-voter that has caught up. It returns

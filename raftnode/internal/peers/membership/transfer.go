@@ -78,7 +78,8 @@ func (m *Manager) responsiveVoters(ctx context.Context, g *raftgroup.Group, only
 	)
 	queried := 0
 	for _, s := range g.Servers() {
-		if !s.Voter || s.Name == m.config.Name || only != "" && s.Name != only {
+		excluded := only != "" && s.Name != only
+		if !s.Voter || s.Name == m.config.Name || excluded {
 			continue
 		}
 		queried++

@@ -26,7 +26,12 @@ func (c FailoverClient) Opinion(ctx context.Context, server string, term uint64)
 		return failover.Opinion{}, err
 	}
 	return failover.Opinion{
-		Server: server, Suspects: resp.Suspects, LastTerm: resp.LastTerm, LastIndex: resp.LastIndex, Tests: resp.Tests, TestFailed: resp.TestFailed,
+		Server:     server,
+		Suspects:   resp.Suspects,
+		LastTerm:   resp.LastTerm,
+		LastIndex:  resp.LastIndex,
+		Tests:      resp.Tests,
+		TestFailed: resp.TestFailed,
 	}, nil
 }
 
@@ -85,11 +90,17 @@ func (s *Service) Opinion(ctx context.Context, req *peerv1.OpinionRequest) (*pee
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	return &peerv1.OpinionResponse{Suspects: o.Suspects, LastTerm: o.LastTerm, LastIndex: o.LastIndex, Tests: o.Tests, TestFailed: o.TestFailed}, nil
+	return &peerv1.OpinionResponse{
+		Suspects:   o.Suspects,
+		LastTerm:   o.LastTerm,
+		LastIndex:  o.LastIndex,
+		Tests:      o.Tests,
+		TestFailed: o.TestFailed,
+	}, nil
 }
 
 // TestLeader reports for how long this server's commits have stalled. It waits for nothing, so that
-// neither load nor a slow disk fails the test.
+// neither load nor a slow disk fails the check.
 func (s *Service) TestLeader(context.Context, *peerv1.TestLeaderRequest) (*peerv1.TestLeaderResponse, error) {
 	g := s.Server.Group()
 	if g == nil {

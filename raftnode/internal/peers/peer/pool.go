@@ -186,16 +186,22 @@ func (p *Pool) connect(key clientKey) (*grpc.ClientConn, error) {
 		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 200 * time.Millisecond},
-			// A connection takes four round trips. If it had less time than the followers' test, a leader
+			// A connection takes four round trips. If it had less time than the followers' check, a leader
 			// behind a slow link would fail that.
 			MinConnectTimeout: p.config.ElectionTimeout + probeTimeout,
 		}),
-		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		grpc.WithUnaryInterceptor(func(
+			ctx context.Context, method string, req, reply any,
+			cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+		) error {
 			slow := time.AfterFunc(p.config.ElectionTimeout, func() { p.probeLiveness(c) })
 			defer slow.Stop()
 			return invoke(ctx, method, req, reply, cc, opts...)
 		}),
-		grpc.WithStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		grpc.WithStreamInterceptor(func(
+			ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn,
+			method string, open grpc.Streamer, opts ...grpc.CallOption,
+		) (grpc.ClientStream, error) {
 			p.probeLiveness(c) // the member may be back because its previous stream stalled
 			return open(ctx, desc, cc, method, opts...)
 		}),
@@ -267,7 +273,9 @@ func (f forwarder) Invoke(ctx context.Context, method string, req, reply any, op
 }
 
 // NewStream implements [grpc.ClientConnInterface]. Only member streams are forwarded.
-func (f forwarder) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (f forwarder) NewStream(
+	ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	conn, err := f.pool.connect(clientKey{f.server, memberLane})
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())

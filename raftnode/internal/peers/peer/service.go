@@ -142,7 +142,8 @@ func (s *Service) Register(ctx context.Context, req *peerv1.RegisterRequest) (*p
 		return peerv1.NewPeerClient(conn).Register(ctx, req)
 	}
 	err := s.Membership.Admit(ctx, g, snapshot.Server{
-		Name: req.Name, Incarnation: req.Incarnation, RaftAddress: req.RaftAddress, GRPCAddress: req.GrpcAddress, HTTPAddress: req.HttpAddress,
+		Name: req.Name, Incarnation: req.Incarnation,
+		RaftAddress: req.RaftAddress, GRPCAddress: req.GrpcAddress, HTTPAddress: req.HttpAddress,
 		FeatureLevel: req.FeatureLevel, Version: req.Version,
 	})
 	switch {
@@ -182,7 +183,8 @@ func (s *Service) Lease(ctx context.Context, req *peerv1.LeaseRequest) (*peerv1.
 	if err != nil {
 		return nil, errNotLeader
 	}
-	grant, refusal := p.Tenure.Grant(lease.Request{Holder: req.Holder, Name: req.Name, Nonce: req.Nonce, Index: req.Index}, p, g.View(), due)
+	request := lease.Request{Holder: req.Holder, Name: req.Name, Nonce: req.Nonce, Index: req.Index}
+	grant, refusal := p.Tenure.Grant(request, p, g.View(), due)
 	if d := s.Server.Driver(); d != nil {
 		d.Acknowledged()
 	}
