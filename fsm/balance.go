@@ -202,7 +202,9 @@ func (b *Balance) planEach(kinds []string, t Tolerance, movable map[string][]pla
 			for _, m := range moves {
 				moved[m.Identity] = true
 			}
-			movable[kind] = slices.DeleteFunc(slices.Clone(movable[kind]), func(o placement.OwnedIdentity) bool { return moved[o.Identity] })
+			movable[kind] = slices.DeleteFunc(slices.Clone(movable[kind]), func(o placement.OwnedIdentity) bool {
+				return moved[o.Identity]
+			})
 			all = append(all, moves...)
 		}
 	}

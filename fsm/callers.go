@@ -125,7 +125,8 @@ func (m *Machine) foreignIncarnation(id placement.MemberID) (found *placement.Me
 		return nil // no incarnation is superseded
 	}
 	for x := range v.Members() {
-		if x.ID == id && x.State.Alive() && !placement.MayUse(m.caller.name, x.Caller) && (found == nil || x.Incarnation > found.Incarnation) {
+		if x.ID == id && x.State.Alive() && !placement.MayUse(m.caller.name, x.Caller) &&
+			(found == nil || x.Incarnation > found.Incarnation) {
 			found = x
 		}
 	}

@@ -34,7 +34,9 @@ const (
 
 var causes = map[Cause]string{
 	NoCause: "none", CauseJoin: "join", CauseLeave: "leave", CauseExpire: "expire", CauseDrain: "drain", CausePlace: "place",
-	CauseConfirm: "confirm", CauseFail: "fail", CauseRelease: "release", CauseEvict: "evict", CauseBlock: "block", CauseUnblock: "unblock", CauseMove: "move", CauseOpenSession: "open session",
+	CauseConfirm: "confirm", CauseFail: "fail", CauseRelease: "release", CauseEvict: "evict",
+	CauseBlock: "block", CauseUnblock: "unblock", CauseMove: "move",
+	CauseOpenSession:  "open session",
 	CauseCloseSession: "close session", CauseExpireSession: "expire session", CauseAcquireLock: "acquire lock",
 	CauseReleaseLock: "release lock", CauseBreakLock: "break lock", CauseEndLockDelay: "end lock-delay", CauseCordon: "cordon",
 }

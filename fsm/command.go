@@ -314,8 +314,11 @@ func (c *SetKind) Validate() error {
 	if *s == (placement.KindSettings{}) && c.Unset == (KindUnset{}) {
 		return errors.New("no setting is given")
 	}
-	if c.Unset.Require && s.Require != ([placement.RequireMax]placement.Label{}) || c.Unset.MemberCapacity && s.MemberCapacity != 0 ||
-		c.Unset.ConfirmMs && s.ConfirmMs != 0 || c.Unset.Rebalance && s.Rebalance {
+	conflicts := (c.Unset.Require && s.Require != [placement.RequireMax]placement.Label{}) ||
+		(c.Unset.MemberCapacity && s.MemberCapacity != 0) ||
+		(c.Unset.ConfirmMs && s.ConfirmMs != 0) ||
+		(c.Unset.Rebalance && s.Rebalance)
+	if conflicts {
 		return errors.New("a setting is given and unset")
 	}
 	return s.Validate()

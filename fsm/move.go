@@ -68,7 +68,7 @@ func (m *Machine) checkMove(c *Move, e *placement.Entry) placement.Verdict {
 		return placement.Already
 	}
 	// The current owner will have capacity for the identity once it has released it.
-	if !m.isCandidate(to, c.Identity) || to.Incarnation != e.Owner && m.isFull(to, c.Identity) {
+	if !m.isCandidate(to, c.Identity) || (to.Incarnation != e.Owner && m.isFull(to, c.Identity)) {
 		return placement.NotEligible
 	}
 	return placement.Done

@@ -60,7 +60,7 @@ func (o *Offerer) Offer(c *Command, epoch placement.Epoch) (offer Offer, ok bool
 	}
 	owner := o.view.Incarnation(choice.Owner)
 	if owner == nil || owner.Capacity != 0 || owner.Health(place.Identity.Kind) != placement.Healthy ||
-		c.Prefer != 0 && !slices.Contains(p.candidates, owner) {
+		(c.Prefer != 0 && !slices.Contains(p.candidates, owner)) {
 		return Offer{}, false
 	}
 	return Offer{Owner: choice.Owner, Epoch: epoch, Reason: choice.Reason}, true

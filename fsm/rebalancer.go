@@ -26,7 +26,8 @@ func (c *SetRebalancer) Validate() error {
 	if *c == (SetRebalancer{}) {
 		return errors.New("no setting is given")
 	}
-	if c.Resume && c.Settings.Paused || c.DefaultHoldBack && c.Settings.HoldBackMs != 0 {
+	conflicts := (c.Resume && c.Settings.Paused) || (c.DefaultHoldBack && c.Settings.HoldBackMs != 0)
+	if conflicts {
 		return errors.New("a setting is given and unset")
 	}
 	return c.Settings.Validate()
