@@ -80,7 +80,8 @@ func kindRule(kind string) string {
 	}
 	for i := 0; i < len(kind); i++ {
 		if !isNameByte(kind[i], i == 0) {
-			return fmt.Sprintf("the kind has %q at byte %d: a kind is an ASCII letter or digit, then letters, digits, '.', '_' or '-'", []rune(kind[i:])[0], i)
+			return fmt.Sprintf("the kind has %q at byte %d: "+
+				"a kind is an ASCII letter or digit, then letters, digits, '.', '_' or '-'", []rune(kind[i:])[0], i)
 		}
 	}
 	return ""

@@ -29,7 +29,7 @@ func (LeastLoaded) Choose(q *Query, candidates []*Member) Choice {
 		load := uint64(q.Load(m)) + 1 // at most 2^32; a weight is at most 2^20
 		if best != nil {
 			a, b := load*uint64(best.Weight), bestLoad*uint64(m.Weight)
-			if a > b || a == b && !scoreOf(key, m).less(scoreOf(key, best)) {
+			if a > b || (a == b && !scoreOf(key, m).less(scoreOf(key, best))) {
 				continue
 			}
 		}

@@ -210,7 +210,9 @@ func (id MemberID) Validate() error {
 	}
 	for i := 0; i < len(id); i++ {
 		if !isNameByte(id[i], i == 0) {
-			return &MemberError{string(id), "name", fmt.Sprintf("%q at byte %d: a name is an ASCII letter or digit, then letters, digits, '.', '_' or '-'", []rune(id[i:])[0], i)}
+			return &MemberError{string(id), "name", fmt.Sprintf(
+				"%q at byte %d: a name is an ASCII letter or digit, then letters, digits, '.', '_' or '-'",
+				[]rune(id[i:])[0], i)}
 		}
 	}
 	return nil
@@ -243,7 +245,8 @@ func labelsRule(labels []Label) string {
 	}
 	for i, l := range labels {
 		if l.Name == "" || len(l.Name) > LabelBytesMax || len(l.Value) > LabelBytesMax {
-			return fmt.Sprintf("label %s: the name must not be empty, and name and value are limited to %d bytes each", quoted(l.Name), LabelBytesMax)
+			return fmt.Sprintf("label %s: the name must not be empty, and name and value are limited to %d bytes each",
+				quoted(l.Name), LabelBytesMax)
 		}
 		if !printable(l.Name) || !printable(l.Value) {
 			return fmt.Sprintf("label %s has a space, a control character or bytes that are not UTF-8", quoted(l.Name))

@@ -26,7 +26,7 @@ func (PreferLocal) Choose(q *Query, candidates []*Member) Choice {
 		}
 		eligible++
 		d, s := q.Near.distance(m), scoreOf(key, m)
-		if best.member == nil || d < bestDistance || d == bestDistance && s.less(best) {
+		if best.member == nil || d < bestDistance || (d == bestDistance && s.less(best)) {
 			best, bestDistance = s, d
 		}
 	}

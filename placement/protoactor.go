@@ -31,7 +31,8 @@ func (ProtoActorGo1) Choose(q *Query, candidates []*Member) Choice {
 		if first == nil || s > firstScore {
 			first, firstScore = m, s
 		}
-		if failed != nil && (s < failedScore || s == failedScore && m.ID > failed.ID) && (next == nil || s > nextScore) {
+		ranksAfterFailed := failed != nil && (s < failedScore || (s == failedScore && m.ID > failed.ID))
+		if ranksAfterFailed && (next == nil || s > nextScore) {
 			next, nextScore = m, s
 		}
 	}

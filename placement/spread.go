@@ -149,8 +149,9 @@ func (s *Spread) needsMove(from, to *SpreadMember) bool {
 	if from.Owned <= from.Share || to.Owned >= to.Share {
 		return false
 	}
-	return s.overloaded(from) || s.underloaded(to) || to.Owned == 0 && from.Owned > 1 ||
-		evensTotals(from, to) && (s.totalHigh(from) || s.totalLow(to, from))
+	return s.overloaded(from) || s.underloaded(to) ||
+		(to.Owned == 0 && from.Owned > 1) ||
+		(evensTotals(from, to) && (s.totalHigh(from) || s.totalLow(to, from)))
 }
 
 // Uneven returns the number of members that are outside the tolerance. One whose total is outside
@@ -159,7 +160,8 @@ func (s *Spread) Uneven() int {
 	partners, n := s.bestPartners(), 0
 	for i := range s.Members {
 		m := &s.Members[i]
-		if s.overloaded(m) || s.underloaded(m) || m.Owned == 0 && m.Share > 0 && partners.richDonor != nil || s.totalUneven(m, &partners) {
+		needlesslyEmpty := m.Owned == 0 && m.Share > 0 && partners.richDonor != nil
+		if s.overloaded(m) || s.underloaded(m) || needlesslyEmpty || s.totalUneven(m, &partners) {
 			n++
 		}
 	}

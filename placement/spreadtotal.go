@@ -140,7 +140,7 @@ func (s *Spread) totalHigh(m *SpreadMember) bool { return m.total.excess() > s.t
 
 // totalLow reports whether m's total is below the tolerance, or is zero while donor's is two or more.
 func (s *Spread) totalLow(m, donor *SpreadMember) bool {
-	return -m.total.excess() > s.totalTolerance(m) || m.total.owned == 0 && donor.total.owned > 1
+	return -m.total.excess() > s.totalTolerance(m) || (m.total.owned == 0 && donor.total.owned > 1)
 }
 
 // partners holds the members of one kind with which a move would help the totals most. Each may be
@@ -153,7 +153,7 @@ type partners struct {
 func (s *Spread) bestPartners() (p partners) {
 	// keep stores m if its total's excess, times sign, is the highest so far.
 	keep := func(best **SpreadMember, m *SpreadMember, sign int64) {
-		if *best == nil || m.total != nil && sign*m.total.excess() > sign*(*best).total.excess() {
+		if *best == nil || (m.total != nil && sign*m.total.excess() > sign*(*best).total.excess()) {
 			*best = m
 		}
 	}
@@ -180,7 +180,8 @@ func (s *Spread) totalUneven(m *SpreadMember, p *partners) bool {
 	case m.Owned > m.Share:
 		return s.totalHigh(m) && (evensTotals(m, p.receiver) || evensTotals(m, p.emptyReceiver))
 	case m.Owned < m.Share:
-		return evensTotals(p.donor, m) && s.totalLow(m, p.donor) || evensTotals(p.richDonor, m) && s.totalLow(m, p.richDonor)
+		return (evensTotals(p.donor, m) && s.totalLow(m, p.donor)) ||
+			(evensTotals(p.richDonor, m) && s.totalLow(m, p.richDonor))
 	}
 	return false
 }

@@ -104,7 +104,8 @@ func StrategyNames() []string {
 
 // Full reports whether m has reached its own capacity or the kind's per-member capacity.
 func (q *Query) Full(m *Member) bool {
-	return m.Capacity != 0 && q.Load(m) >= m.Capacity || q.KindCapacity != 0 && q.KindLoad(m) >= q.KindCapacity
+	return (m.Capacity != 0 && q.Load(m) >= m.Capacity) ||
+		(q.KindCapacity != 0 && q.KindLoad(m) >= q.KindCapacity)
 }
 
 // newChoice returns the Choice of m, which is nil if no member was found. eligible is the number of

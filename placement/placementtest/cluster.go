@@ -27,7 +27,12 @@ func newClusterCase(name string, f func(c *testCluster)) Case {
 	return Case{Name: name, Run: func(t testing.TB, factory Factory) {
 		t.Helper()
 		place := factory.New(t)
-		c := &testCluster{caseRun: &caseRun{TB: t, place: place, Instance: place.Open()}, hosts: NewHosts(), newResolver: factory.Resolver, injectsFailures: factory.injector != nil}
+		c := &testCluster{
+			caseRun:         &caseRun{TB: t, place: place, Instance: place.Open()},
+			hosts:           NewHosts(),
+			newResolver:     factory.Resolver,
+			injectsFailures: factory.injector != nil,
+		}
 		if c.injectsFailures { // the case's own calls must succeed
 			c.Instance = (&retrier{locks: map[placement.SpawnLock]*heldLock{}}).wrap(c.Instance)
 		}
@@ -148,7 +153,7 @@ func ClusterCases() []Case {
 			first := c.ensureAll(carts(10), 0)
 			c.kill("member-1")
 			for id, a := range c.ensureAll(carts(10), 1, 2) {
-				if was := first[id]; a.Member == "member-1" || was.Member != "member-1" && a != was {
+				if was := first[id]; a.Member == "member-1" || (was.Member != "member-1" && a != was) {
 					c.Errorf("%v is now %+v, was %+v", id, a, was)
 				}
 			}
@@ -193,8 +198,9 @@ func ClusterCases() []Case {
 			}
 			calls.Wait()
 			// Injected failures cause retries, but never concurrent ones.
-			if counted.maxInFlight != 1 || counted.total > 1 && !c.injectsFailures {
-				c.Errorf("10 concurrent calls to one resolver made %d TryAcquire calls, %d of them concurrently", counted.total, counted.maxInFlight)
+			if counted.maxInFlight != 1 || (counted.total > 1 && !c.injectsFailures) {
+				c.Errorf("10 concurrent calls to one resolver made %d TryAcquire calls, %d of them concurrently",
+					counted.total, counted.maxInFlight)
 			}
 		}),
 	}

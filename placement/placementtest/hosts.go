@@ -32,7 +32,10 @@ type hostedActivation struct {
 
 // NewHosts returns a cluster without members.
 func NewHosts() *Hosts {
-	return &Hosts{alive: map[placement.MemberID]map[string]func(placement.Identity) error{}, running: map[placement.MemberID]map[string]*hostedActivation{}}
+	return &Hosts{
+		alive:   map[placement.MemberID]map[string]func(placement.Identity) error{},
+		running: map[placement.MemberID]map[string]*hostedActivation{},
+	}
 }
 
 // Add adds a member. kinds maps each kind that it hosts to an activation function, which rejects an
@@ -102,7 +105,8 @@ func (h *Hosts) Act(member placement.MemberID, ref string) {
 	for other, all := range h.running {
 		for name, x := range all {
 			if x.visible && x.id == r.id && x != r {
-				h.duplicates = append(h.duplicates, fmt.Sprintf("%v is active both as %s on %s and as %s on %s", r.id, ref, member, name, other))
+				h.duplicates = append(h.duplicates,
+					fmt.Sprintf("%v is active both as %s on %s and as %s on %s", r.id, ref, member, name, other))
 			}
 		}
 	}

@@ -245,7 +245,8 @@ func (m *Memory) activate(a *memoryActivation, hosts []host) {
 	m.mu.Lock()
 	delete(m.active, a.Identity)
 	m.mu.Unlock()
-	a.Activated, a.err = placement.Activated{}, errors.Join(append([]error{fmt.Errorf("ensure %v: %w", a.Identity, placement.ErrNoHost)}, errs...)...)
+	noHost := fmt.Errorf("ensure %v: %w", a.Identity, placement.ErrNoHost)
+	a.Activated, a.err = placement.Activated{}, errors.Join(append([]error{noHost}, errs...)...)
 	close(a.done)
 }
 

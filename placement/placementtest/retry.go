@@ -123,7 +123,9 @@ func (p retryingCaller) Wait(ctx context.Context, id placement.Identity) (a plac
 			a, ok, err = p.inner.Wait(ctx, id)
 			return err
 		})
-		if now, after := p.storeCounts(id); err != nil || ok || now == 0 && after == before {
+		now, after := p.storeCounts(id)
+		overlapped := now != 0 || after != before
+		if err != nil || ok || !overlapped {
 			return a, ok, err
 		}
 		time.Sleep(time.Millisecond)
@@ -188,7 +190,9 @@ func unwrapLockNotFound(err error) error {
 
 // recoverStore determines the outcome of a failed Store. If nothing was stored, it reacquires the
 // lock and returns done == false.
-func (p retryingCaller) recoverStore(ctx context.Context, h *heldLock, id placement.Identity, a placement.StoredActivation) (err error, done bool) {
+func (p retryingCaller) recoverStore(
+	ctx context.Context, h *heldLock, id placement.Identity, a placement.StoredActivation,
+) (err error, done bool) {
 	gone := fmt.Errorf("store %v: %w", id, placement.ErrLockNotFound)
 	p.mu.Lock()
 	live := h.live()

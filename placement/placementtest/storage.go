@@ -106,7 +106,8 @@ func StorageCases() []Case {
 			begin := time.Now()
 			a, ok, err := x.Wait(x.callContext(), id)
 			if took := time.Since(begin); err != nil || ok || took > placement.SpawnLockStaleMax {
-				x.Errorf("Wait for an unused lock = %+v, %t, %v after %v; want nothing, within %v", a, ok, err, took, placement.SpawnLockStaleMax)
+				x.Errorf("Wait for an unused lock = %+v, %t, %v after %v; want nothing, within %v",
+					a, ok, err, took, placement.SpawnLockStaleMax)
 			}
 			x.acquire(id)
 		}),

@@ -31,7 +31,11 @@ func contractStorageCases() []Case {
 		newCase("LockIDsAreOpaque", func(x *caseRun) {
 			id, a := identity("1"), stored("member-1", "pid-1")
 			l := x.acquire(id)
-			for _, text := range []string{"", "0", "1.2", l.ID + "0", "0" + l.ID, strings.ToUpper(l.ID) + "x", "\x00\xff", strings.Repeat("9", 4000), "-1.-1"} {
+			wrongIDs := []string{
+				"", "0", "1.2", l.ID + "0", "0" + l.ID, strings.ToUpper(l.ID) + "x",
+				"\x00\xff", strings.Repeat("9", 4000), "-1.-1",
+			}
+			for _, text := range wrongIDs {
 				no := placement.SpawnLock{ID: text, Identity: id}
 				x.checkErr(fmt.Sprintf("Store with lock %.20q", text), x.Store(x.callContext(), no, a), placement.ErrLockNotFound)
 				x.checkErr(fmt.Sprintf("Release of lock %.20q", text), x.Release(x.callContext(), no), nil)
@@ -47,7 +51,8 @@ func contractStorageCases() []Case {
 			id, a := identity("1"), stored("member-1", "pid-1")
 			l := x.store(id, a)
 			x.checkErr("Store again", x.Store(x.callContext(), l, a), placement.ErrLockNotFound)
-			x.checkErr("Store of a different activation", x.Store(x.callContext(), l, stored("member-2", "pid-2")), placement.ErrLockNotFound)
+			x.checkErr("Store of a different activation",
+				x.Store(x.callContext(), l, stored("member-2", "pid-2")), placement.ErrLockNotFound)
 			x.checkStored(x.Storage, id, a)
 			x.checkErr("Release of a lock that was used", x.Release(x.callContext(), l), nil)
 			x.checkStored(x.Storage, id, a)
@@ -72,7 +77,8 @@ func contractStorageCases() []Case {
 			x.checkErr("RemoveMember of an unknown member", x.RemoveMember(x.callContext(), "member-1"), nil)
 			id, other := identity("1"), stored("member-10", "pid-2")
 			l := x.acquire(id)
-			x.checkErr("Store for a member that was removed", x.Store(x.callContext(), l, stored("member-1", "pid-1")), placement.ErrMemberBarred)
+			x.checkErr("Store for a member that was removed",
+				x.Store(x.callContext(), l, stored("member-1", "pid-1")), placement.ErrMemberBarred)
 			x.checkNotStored(x.Storage, id)
 			x.checkErr("Store for another member with the same lock", x.place.Open().Store(x.callContext(), l, other), nil)
 			x.checkErr("RemoveMember again", x.place.Open().RemoveMember(x.callContext(), "member-1"), nil)
@@ -131,7 +137,12 @@ func contractStorageCases() []Case {
 		newCase("BadArgumentsAreRefused", func(x *caseRun) {
 			id := identity("1")
 			l := x.acquire(id)
-			for _, bad := range []placement.Identity{{}, {Kind: "cart"}, {Kind: "a b", Key: "1"}, {Kind: "cart", Key: strings.Repeat("k", placement.KeyBytesMax+1)}} {
+			for _, bad := range []placement.Identity{
+				{},
+				{Kind: "cart"},
+				{Kind: "a b", Key: "1"},
+				{Kind: "cart", Key: strings.Repeat("k", placement.KeyBytesMax+1)},
+			} {
 				_, err := x.TryAcquire(x.callContext(), bad)
 				checkErrType[*placement.IdentityError](x, "TryAcquire", err)
 				_, _, err = x.Load(x.callContext(), bad)
@@ -139,18 +150,34 @@ func contractStorageCases() []Case {
 				_, _, err = x.Wait(x.callContext(), bad)
 				checkErrType[*placement.IdentityError](x, "Wait", err)
 			}
-			for _, bad := range []placement.StoredActivation{{Ref: "p"}, {Member: "m"}, {Member: "m/n", Ref: "p"}, {Member: "m", Ref: "a\nb"}, {Member: "m", Ref: strings.Repeat("p", placement.RefBytesMax+1)}} {
+			for _, bad := range []placement.StoredActivation{
+				{Ref: "p"},
+				{Member: "m"},
+				{Member: "m/n", Ref: "p"},
+				{Member: "m", Ref: "a\nb"},
+				{Member: "m", Ref: strings.Repeat("p", placement.RefBytesMax+1)},
+			} {
 				checkErrType[*placement.MemberError](x, "Store", x.Store(x.callContext(), l, bad))
 			}
 			checkErrType[*placement.MemberError](x, "RemoveMember", x.RemoveMember(x.callContext(), ""))
-			x.checkErr("Store with the lock afterwards", x.Store(x.callContext(), l, stored("m", strings.Repeat("p", placement.RefBytesMax))), nil)
-			longest := placement.Identity{Kind: strings.Repeat("k", placement.KindBytesMax), Key: strings.Repeat("é", placement.KeyBytesMax/2)}
+			x.checkErr("Store with the lock afterwards",
+				x.Store(x.callContext(), l, stored("m", strings.Repeat("p", placement.RefBytesMax))), nil)
+			longest := placement.Identity{
+				Kind: strings.Repeat("k", placement.KindBytesMax),
+				Key:  strings.Repeat("é", placement.KeyBytesMax/2),
+			}
 			a := stored(placement.MemberID(strings.Repeat("m", placement.MemberIDBytesMax)), strings.Repeat("/", placement.RefBytesMax))
 			x.store(longest, a)
 			x.checkStored(x.Storage, longest, a)
 		}),
 		newCase("IdentitiesAreApart", func(x *caseRun) {
-			ids := []placement.Identity{{Kind: "a", Key: "b"}, {Kind: "a", Key: "b/c"}, {Kind: "a", Key: "b/"}, {Kind: "ab", Key: "c"}, {Kind: "A", Key: "b"}}
+			ids := []placement.Identity{
+				{Kind: "a", Key: "b"},
+				{Kind: "a", Key: "b/c"},
+				{Kind: "a", Key: "b/"},
+				{Kind: "ab", Key: "c"},
+				{Kind: "A", Key: "b"},
+			}
 			for i, id := range ids {
 				x.store(id, stored("member-1", fmt.Sprint("pid-", i)))
 			}

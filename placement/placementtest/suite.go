@@ -172,7 +172,7 @@ func (x *caseRun) checkNotStored(s placement.Storage, id placement.Identity) {
 // checkErr checks that err matches want.
 func (x *caseRun) checkErr(what string, err, want error) {
 	x.Helper()
-	if !errors.Is(err, want) || want == nil && err != nil {
+	if !errors.Is(err, want) || (want == nil && err != nil) {
 		x.Errorf("%s: %v; want %v", what, err, want)
 	}
 }
