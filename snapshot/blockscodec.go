@@ -49,7 +49,8 @@ func (v *View) encodeBlocks(f *frameWriter) error {
 	for b := range v.Blocks() {
 		left--
 		m.Blocks = append(m.Blocks, &snapshotpb.Block{
-			Member: string(b.Member), Kind: b.Identity.Kind, Key: b.Identity.Key, Reason: b.Reason, By: b.By, SinceMs: b.Since, UntilMs: b.Until,
+			Member: string(b.Member), Kind: b.Identity.Kind, Key: b.Identity.Key,
+			Reason: b.Reason, By: b.By, SinceMs: b.Since, UntilMs: b.Until,
 			Caller: b.Caller,
 		})
 		if len(m.Blocks) == recordsPerFrame || left == 0 {

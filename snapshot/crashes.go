@@ -132,7 +132,13 @@ func (v *View) encodeCrashes(f *frameWriter) error {
 	left := v.CrashCount()
 	for c := range v.Crashes() {
 		left--
-		m.Crashes = append(m.Crashes, &snapshotpb.Crash{Kind: c.Identity.Kind, Key: c.Identity.Key, Count: c.Count, LastMs: c.Last, Member: string(c.Member)})
+		m.Crashes = append(m.Crashes, &snapshotpb.Crash{
+			Kind:   c.Identity.Kind,
+			Key:    c.Identity.Key,
+			Count:  c.Count,
+			LastMs: c.Last,
+			Member: string(c.Member),
+		})
 		if len(m.Crashes) == recordsPerFrame || left == 0 {
 			if err := f.message(frameCrashes, &m); err != nil {
 				return err
@@ -149,8 +155,13 @@ func (d *decoder) decodeCrashes(payload []byte) error {
 		return err
 	}
 	for _, p := range m.Crashes {
-		c := Crash{Identity: placement.Identity{Kind: p.Kind, Key: p.Key}, Count: p.Count, Last: p.LastMs, Member: placement.MemberID(p.Member)}
-		if err := c.Identity.Validate(); err != nil || c.Count == 0 || c.Member != "" && c.Member.Validate() != nil {
+		c := Crash{
+			Identity: placement.Identity{Kind: p.Kind, Key: p.Key},
+			Count:    p.Count,
+			Last:     p.LastMs,
+			Member:   placement.MemberID(p.Member),
+		}
+		if err := c.Identity.Validate(); err != nil || c.Count == 0 || (c.Member != "" && c.Member.Validate() != nil) {
 			return d.f.corrupt("invalid crash record", err)
 		}
 		if _, ok := d.e.v.Crash(c.Identity); ok || d.e.v.CrashCount() == CrashesMax {

@@ -211,7 +211,7 @@ func (d *decoder) decodeKinds(payload []byte) error {
 			return d.f.corrupt("invalid kind name", err)
 		}
 		s, ok := settingsOf(k)
-		if err := s.Validate(); err != nil || !ok || k.AwaitsMembers && s.MinMembers == 0 {
+		if err := s.Validate(); err != nil || !ok || (k.AwaitsMembers && s.MinMembers == 0) {
 			return d.f.corrupt("invalid kind settings", err)
 		}
 		if placement.StrategyNamed(s.Strategy) == nil {
@@ -267,10 +267,12 @@ func (d *decoder) slot(s *snapshotpb.Slot) error {
 		return d.f.corrupt("invalid health of a member", nil)
 	}
 	alive := m.State.Alive()
-	if s.Member.State > 255 || !m.State.Known() || alive != (m.Ended == 0) || !alive && m.Ended <= v.Barrier || m.Ended > v.Index ||
-		m.Cordoned && !alive ||
-		m.Drained && m.State != placement.MemberBlocked && m.State != placement.MemberSuperseded ||
-		m.DrainRate != 0 && m.State != placement.MemberDraining && !m.Drained {
+	unknownState := s.Member.State > 255 || !m.State.Known()
+	badEnded := alive != (m.Ended == 0) || (!alive && m.Ended <= v.Barrier) || m.Ended > v.Index
+	badCordoned := m.Cordoned && !alive
+	badDrained := m.Drained && m.State != placement.MemberBlocked && m.State != placement.MemberSuperseded
+	badDrainRate := m.DrainRate != 0 && m.State != placement.MemberDraining && !m.Drained
+	if unknownState || badEnded || badCordoned || badDrained || badDrainRate {
 		return d.f.corrupt("inconsistent member state", nil)
 	}
 	if _, ok := v.incarnations.get(incarnationKey(m.Incarnation)); ok || m.Incarnation == 0 {
@@ -294,7 +296,8 @@ func (d *decoder) slot(s *snapshotpb.Slot) error {
 func memberOf(p *snapshotpb.Member) *placement.Member {
 	m := &placement.Member{
 		ID: placement.MemberID(p.Id), Incarnation: placement.Incarnation(p.Incarnation), Address: p.Address, Kinds: p.Kinds,
-		Weight: p.Weight, Capacity: p.Capacity, State: placement.MemberState(p.State), Ended: p.Ended, Drained: p.Drained, DrainRate: p.DrainRate,
+		Weight: p.Weight, Capacity: p.Capacity, State: placement.MemberState(p.State), Ended: p.Ended,
+		Drained: p.Drained, DrainRate: p.DrainRate,
 		Caller: p.Caller, Cordoned: p.Cordoned,
 	}
 	for _, l := range p.Labels {
@@ -310,16 +313,18 @@ func (d *decoder) decodeResults(payload []byte) error {
 		return err
 	}
 	for _, r := range m.Results {
-		if len(r.RequestId) != len(RequestID{}) || r.Verdict > 255 || r.Phase > uint32(placement.Tombstone) || r.Attempt >= placement.AttemptsMax || r.Reason > 255 {
+		if len(r.RequestId) != len(RequestID{}) || r.Verdict > 255 ||
+			r.Phase > uint32(placement.Tombstone) || r.Attempt >= placement.AttemptsMax || r.Reason > 255 {
 			return d.f.corrupt("invalid request result", nil)
 		}
 		old := d.e.RecallIn(r.Scope, RequestID(r.RequestId))
-		if d.e.v.results.count == ResultsMax+resultChunk || old != nil && old.Index >= r.Index {
+		if d.e.v.results.count == ResultsMax+resultChunk || (old != nil && old.Index >= r.Index) {
 			return d.f.corrupt("duplicate request result, or too many", nil)
 		}
 		result := Result{
 			Request: RequestID(r.RequestId), Scope: r.Scope, Body: r.BodyHash, Index: r.Index, Verdict: placement.Verdict(r.Verdict),
-			Incarnation: placement.Incarnation(r.Incarnation), Session: placement.SessionID(r.Session), Token: placement.Epoch(r.Token), Queued: r.Queued,
+			Incarnation: placement.Incarnation(r.Incarnation),
+			Session:     placement.SessionID(r.Session), Token: placement.Epoch(r.Token), Queued: r.Queued,
 			Entry: placement.Entry{
 				Phase: placement.Phase(r.Phase), Owner: placement.Incarnation(r.Owner), Epoch: placement.Epoch(r.Epoch),
 				Attempt: uint8(r.Attempt), Draining: r.Draining, Reason: placement.Reason(r.Reason), Removed: r.Removed,

@@ -222,7 +222,8 @@ func (e *Editor) reaccount(hash uint64, old, next recordValue) {
 func (e *Editor) unaccount(hash uint64, kind KindNumber, s recordValue) {
 	if s.phase() == placement.Tombstone {
 		if s.number > e.v.Barrier {
-			panic(fmt.Sprintf("snapshot: tombstone of %v is overwritten at barrier %d, before its removal at index %d is complete", e.last.id, e.v.Barrier, s.number))
+			panic(fmt.Sprintf("snapshot: tombstone of %v is overwritten at barrier %d, before its removal at index %d is complete",
+				e.last.id, e.v.Barrier, s.number))
 		}
 		return
 	}

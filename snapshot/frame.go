@@ -114,7 +114,10 @@ type frameReader struct {
 }
 
 func newFrameReader(r io.Reader) (*frameReader, error) {
-	z, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(frameBytesMax), zstd.WithDecoderMaxWindow(frameBytesMax))
+	z, err := zstd.NewReader(nil,
+		zstd.WithDecoderConcurrency(1),
+		zstd.WithDecoderMaxMemory(frameBytesMax),
+		zstd.WithDecoderMaxWindow(frameBytesMax))
 	if err != nil {
 		return nil, err
 	}

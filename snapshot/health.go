@@ -16,7 +16,7 @@ func healthMessages(m *placement.Member) (list []*snapshotpb.KindHealth) {
 func decodeHealth(m *placement.Member, list []*snapshotpb.KindHealth) bool {
 	for i, k := range list {
 		h := placement.Health(min(k.GetHealth(), 255))
-		if h == placement.Healthy || !h.Known() || !m.Hosts(k.Kind) || i > 0 && list[i-1].Kind >= k.Kind {
+		if h == placement.Healthy || !h.Known() || !m.Hosts(k.Kind) || (i > 0 && list[i-1].Kind >= k.Kind) {
 			return false
 		}
 		m.Unhealthy = append(m.Unhealthy, placement.KindHealth{Kind: k.Kind, Health: h})

@@ -8,7 +8,8 @@ import (
 // kindMessage encodes a kind. s is zero for a kind with default settings.
 func kindMessage(number int, name string, s *placement.KindSettings) *snapshotpb.Kind {
 	k := &snapshotpb.Kind{
-		Number: uint32(number), Name: name, Strategy: s.Strategy, Attempts: uint32(s.Attempts), MemberCapacity: s.MemberCapacity, ConfirmMs: s.ConfirmMs,
+		Number: uint32(number), Name: name, Strategy: s.Strategy, Attempts: uint32(s.Attempts),
+		MemberCapacity: s.MemberCapacity, ConfirmMs: s.ConfirmMs,
 		Rebalance: s.Rebalance, RebalanceBy: string(s.RebalanceBy),
 	}
 	k.MinMembers = s.MinMembers

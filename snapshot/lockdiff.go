@@ -45,7 +45,7 @@ type LockChange struct {
 func (l Lock) Holders() iter.Seq[placement.Claim] {
 	return func(yield func(placement.Claim) bool) {
 		for c, held := range l.Claims() {
-			if !held || c.Lost == placement.LockKept && !yield(c) {
+			if !held || (c.Lost == placement.LockKept && !yield(c)) {
 				return
 			}
 		}

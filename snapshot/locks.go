@@ -161,7 +161,8 @@ func (e *Editor) addClaim(name string, permits uint32, c placement.Claim, holds 
 		l = t.locks.edit(e.v.gen, name)
 		t.digest -= lockDigest(name, l)
 	}
-	if l.permits != permits || c.Token <= l.granted || holds && l.held != l.claims.count {
+	passesWaiters := holds && l.held != l.claims.count
+	if l.permits != permits || c.Token <= l.granted || passesWaiters {
 		panic(fmt.Sprintf("snapshot: claim %+v has the wrong permits, a stale token or waiters before it on lock %q", c, name))
 	}
 	l.claims.add(e.v.gen, c.Token, c)

@@ -15,7 +15,13 @@ func (v *View) encodeSessions(f *frameWriter) error {
 	left := v.SessionCount()
 	for s := range v.Sessions(0) {
 		left--
-		m.Sessions = append(m.Sessions, &snapshotpb.Session{Id: uint64(s.ID), TtlNs: uint64(s.TTL), Holder: s.Holder, Owner: s.Owner, Caller: s.Caller})
+		m.Sessions = append(m.Sessions, &snapshotpb.Session{
+			Id:     uint64(s.ID),
+			TtlNs:  uint64(s.TTL),
+			Holder: s.Holder,
+			Owner:  s.Owner,
+			Caller: s.Caller,
+		})
 		if len(m.Sessions) == recordsPerFrame || left == 0 {
 			if err := f.message(frameSessions, &m); err != nil {
 				return err
@@ -51,7 +57,8 @@ func lockMessage(l Lock) *snapshotpb.Lock {
 	out := &snapshotpb.Lock{Name: l.Name, Permits: l.record.permits, Granted: uint64(l.record.granted)}
 	for c := range l.Claims() {
 		out.Claims = append(out.Claims, &snapshotpb.Claim{
-			Token: uint64(c.Token), Session: uint64(c.Session), Mode: uint32(c.Mode), DelayNs: uint64(c.Delay), PatienceNs: uint64(c.Patience),
+			Token: uint64(c.Token), Session: uint64(c.Session), Mode: uint32(c.Mode),
+			DelayNs: uint64(c.Delay), PatienceNs: uint64(c.Patience),
 			Lost: uint32(c.Lost),
 		})
 	}
@@ -64,7 +71,13 @@ func (d *decoder) decodeSessions(payload []byte) error {
 		return err
 	}
 	for _, p := range m.Sessions {
-		s := placement.Session{ID: placement.SessionID(p.GetId()), TTL: durationOf(p.GetTtlNs()), Holder: p.GetHolder(), Owner: p.GetOwner(), Caller: p.GetCaller()}
+		s := placement.Session{
+			ID:     placement.SessionID(p.GetId()),
+			TTL:    durationOf(p.GetTtlNs()),
+			Holder: p.GetHolder(),
+			Owner:  p.GetOwner(),
+			Caller: p.GetCaller(),
+		}
 		if err := s.Validate(); err != nil {
 			return d.f.corrupt("invalid session", err)
 		}
@@ -110,8 +123,12 @@ func (d *decoder) claims(p *snapshotpb.Lock) string {
 	use, last := placement.LockUse{Permits: p.GetPermits()}, placement.Epoch(0)
 	for _, pc := range p.GetClaims() {
 		c := placement.Claim{
-			Token: placement.Epoch(pc.GetToken()), Session: placement.SessionID(pc.GetSession()), Mode: placement.LockMode(min(pc.GetMode(), 255)),
-			Delay: durationOf(pc.GetDelayNs()), Patience: durationOf(pc.GetPatienceNs()), Lost: placement.LockLoss(min(pc.GetLost(), 255)),
+			Token:    placement.Epoch(pc.GetToken()),
+			Session:  placement.SessionID(pc.GetSession()),
+			Mode:     placement.LockMode(min(pc.GetMode(), 255)),
+			Delay:    durationOf(pc.GetDelayNs()),
+			Patience: durationOf(pc.GetPatienceNs()),
+			Lost:     placement.LockLoss(min(pc.GetLost(), 255)),
 		}
 		held := pc.GetToken() <= p.GetGranted()
 		if c.Token <= last || !use.Fits(c.Mode, p.GetPermits()) {
@@ -148,7 +165,8 @@ func (d *decoder) claim(name string, c *placement.Claim, permits uint32, held bo
 	if err := c.Validate(permits); err != nil {
 		return "invalid claim: " + err.Error()
 	}
-	if c.Lost > placement.LockBroken || c.Lost != placement.LockKept && !held || c.Session == 0 || v.ClaimCount() == ClaimsMax {
+	lostWaiter := c.Lost != placement.LockKept && !held
+	if c.Lost > placement.LockBroken || lostWaiter || c.Session == 0 || v.ClaimCount() == ClaimsMax {
 		return "inconsistent claim, or too many claims"
 	}
 	if _, open := v.Session(c.Session); !open {

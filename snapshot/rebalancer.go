@@ -48,5 +48,11 @@ func rebalancerMessage(s placement.RebalancerSettings) *snapshotpb.Rebalancer {
 }
 
 func rebalancerOf(m *snapshotpb.Rebalancer) placement.RebalancerSettings {
-	return placement.RebalancerSettings{Paused: m.GetPaused(), Rate: m.GetRate(), AtOnce: m.GetAtOnce(), Within: m.GetWithin(), HoldBackMs: m.GetHoldBackMs()}
+	return placement.RebalancerSettings{
+		Paused:     m.GetPaused(),
+		Rate:       m.GetRate(),
+		AtOnce:     m.GetAtOnce(),
+		Within:     m.GetWithin(),
+		HoldBackMs: m.GetHoldBackMs(),
+	}
 }

@@ -50,7 +50,7 @@ func (v *View) Scan(f Filter, from Cursor, limit int, take func(Placement) bool)
 	}
 	return v.scan(from, limit, func(r record) bool {
 		k := r.key()
-		if f.Kind != "" && k.kind != kind || f.Prefix != "" && !k.hasPrefix(f.Prefix) {
+		if (f.Kind != "" && k.kind != kind) || (f.Prefix != "" && !k.hasPrefix(f.Prefix)) {
 			return true
 		}
 		var e placement.Entry
@@ -108,21 +108,30 @@ func (v *View) scan(from Cursor, limit int, take func(record) bool) (next Cursor
 //
 // The result is only complete on the view of the log index at which the incarnation ended. Later
 // views lose these records.
-func (v *View) ScanEnded(inc placement.Incarnation, from Cursor, limit int, take func(placement.Identity, placement.Entry) bool) (next Cursor, done bool) {
+func (v *View) ScanEnded(
+	inc placement.Incarnation, from Cursor, limit int, take func(placement.Identity, placement.Entry) bool,
+) (next Cursor, done bool) {
 	slot, ok := v.incarnations.get(incarnationKey(inc))
 	if inc != 0 && (!ok || v.slots.at(slot).hidden) {
 		return from, true
 	}
 	return v.scan(from, limit, func(r record) bool {
 		s := r.value()
-		if s.phase() == placement.Tombstone || inc != 0 && s.slot() != slot {
+		if s.phase() == placement.Tombstone || (inc != 0 && s.slot() != slot) {
 			return true
 		}
 		owner := v.slots.at(s.slot()).member
 		if inc == 0 && owner.Ended != v.Index {
 			return true
 		}
-		e := placement.Entry{Phase: s.phase(), Attempt: s.attempt(), Draining: s.draining(), Reason: s.reason(), Owner: owner.Incarnation, Epoch: placement.Epoch(s.number)}
+		e := placement.Entry{
+			Phase:    s.phase(),
+			Attempt:  s.attempt(),
+			Draining: s.draining(),
+			Reason:   s.reason(),
+			Owner:    owner.Incarnation,
+			Epoch:    placement.Epoch(s.number),
+		}
 		return take(v.identity(r.key()), e)
 	})
 }
@@ -133,7 +142,7 @@ func (f *Filter) matches(e *placement.Entry, owner *placement.Member) bool {
 		(f.Phase == placement.Absent || e.Phase == f.Phase) &&
 		(!f.Unsettled || e.Phase != placement.Settled) &&
 		(!f.Open || e.Phase == placement.Pending || e.Draining) &&
-		(f.Member == "" || owner != nil && owner.ID == f.Member)
+		(f.Member == "" || (owner != nil && owner.ID == f.Member))
 }
 
 // hasPrefix reports whether the key's string form starts with prefix.

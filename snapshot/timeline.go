@@ -34,7 +34,8 @@ func (m mark) digest() uint64 { return fold(fold(m.index, 12), m.time) }
 // add adds a mark, unless it is too close to the previous one.
 func (t *timeline) add(index, time uint64) {
 	n := len(t.marks)
-	if n > 0 && (index <= t.marks[n-1].index || time < t.marks[n-1].time+markIntervalMs) || time == 0 {
+	tooClose := n > 0 && (index <= t.marks[n-1].index || time < t.marks[n-1].time+markIntervalMs)
+	if tooClose || time == 0 {
 		return
 	}
 	t.marks = append(t.marks, mark{index, time})
@@ -68,7 +69,7 @@ func lessRatio(a, b, c, d uint64) bool {
 	if b == 0 || d == 0 {
 		return d == 0 && b != 0
 	}
-	return hi1 < hi2 || hi1 == hi2 && lo1 < lo2
+	return hi1 < hi2 || (hi1 == hi2 && lo1 < lo2)
 }
 
 // When returns the interval on the replicated clock, in Unix milliseconds, in which the log reached
