@@ -29,7 +29,9 @@ func Address(host string, listening net.Addr) string {
 	}
 	if host == "" {
 		host = own
-		if ip := net.ParseIP(own); own == "" || ip != nil && ip.IsUnspecified() {
+		ip := net.ParseIP(own)
+		wildcard := own == "" || (ip != nil && ip.IsUnspecified())
+		if wildcard {
 			if name, err := os.Hostname(); err == nil {
 				host = name
 			}

@@ -22,7 +22,8 @@ const routeTimeout = 2 * time.Second
 func ReplaceWildcard(ctx context.Context, address string, peers []string) string {
 	host, port, err := net.SplitHostPort(address)
 	ip, _ := netip.ParseAddr(host)
-	if err != nil || host != "" && !ip.Unmap().IsUnspecified() {
+	wildcard := host == "" || ip.Unmap().IsUnspecified()
+	if err != nil || !wildcard {
 		return address
 	}
 	local := slices.Concat(routeSources(ctx, peers), interfaceAddresses())

@@ -22,7 +22,7 @@ func Fits(request any) bool {
 		return r != nil && identityFits(r.Kind, r.Key)
 	case *apiv1.PlaceRequest:
 		return retryFits(r.GetRetry()) && identityFits(r.Kind, r.Key) &&
-			(r.Near == nil || textFits(r.Near.Member) && textFits(r.Near.Label) && textFits(r.Near.Value))
+			(r.Near == nil || (textFits(r.Near.Member) && textFits(r.Near.Label) && textFits(r.Near.Value)))
 	case *apiv1.AcquireLockRequest:
 		return retryFits(r.GetRetry()) && r.Session != 0 && textFits(r.Name) && r.Ttl == nil && r.Holder == ""
 	case *apiv1.ReleaseLockRequest:
@@ -102,7 +102,12 @@ func NewBuilder(id uint64, request any, untraced bool, n int) Builder {
 	}
 	switch r := request.(type) {
 	case *apiv1.LookupRequest:
-		common.Lookup = &apiv1.LookupRequest{Level: r.Level, Explain: r.Explain, MaxStaleness: cloneDuration(r.MaxStaleness), MinIndex: r.MinIndex}
+		common.Lookup = &apiv1.LookupRequest{
+			Level:        r.Level,
+			Explain:      r.Explain,
+			MaxStaleness: cloneDuration(r.MaxStaleness),
+			MinIndex:     r.MinIndex,
+		}
 	case *apiv1.PlaceRequest:
 		common.Place = &apiv1.PlaceRequest{Retry: b.retry, LookupFirst: r.LookupFirst, CreatedEpoch: r.CreatedEpoch, Keep: r.Keep}
 		if r.Near != nil {
@@ -128,11 +133,11 @@ func cloneDuration(d *durationpb.Duration) *durationpb.Duration {
 }
 
 func sameDuration(a, b *durationpb.Duration) bool {
-	return a == b || a != nil && b != nil && a.Seconds == b.Seconds && a.Nanos == b.Nanos
+	return a == b || (a != nil && b != nil && a.Seconds == b.Seconds && a.Nanos == b.Nanos)
 }
 
 func sameNear(a, b *apiv1.Near) bool {
-	return a == b || a != nil && b != nil && a.Member == b.Member && a.Label == b.Label && a.Value == b.Value
+	return a == b || (a != nil && b != nil && a.Member == b.Member && a.Label == b.Label && a.Value == b.Value)
 }
 
 // matchesRetry reports whether the group can give a further write its retry fields. If the write has
@@ -154,13 +159,16 @@ func (b *Builder) Matches(request any) bool {
 	switch r := request.(type) {
 	case *apiv1.LookupRequest:
 		c := b.Message.Common.Lookup
-		return c != nil && c.Level == r.Level && c.Explain == r.Explain && c.MinIndex == r.MinIndex && sameDuration(c.MaxStaleness, r.MaxStaleness)
+		return c != nil && c.Level == r.Level && c.Explain == r.Explain && c.MinIndex == r.MinIndex &&
+			sameDuration(c.MaxStaleness, r.MaxStaleness)
 	case *apiv1.PlaceRequest:
 		c := b.Message.Common.Place
-		return c != nil && c.LookupFirst == r.LookupFirst && c.CreatedEpoch == r.CreatedEpoch && c.Keep == r.Keep && sameNear(c.Near, r.Near)
+		return c != nil && c.LookupFirst == r.LookupFirst && c.CreatedEpoch == r.CreatedEpoch && c.Keep == r.Keep &&
+			sameNear(c.Near, r.Near)
 	case *apiv1.AcquireLockRequest:
 		c := b.Message.Common.AcquireLock
-		return c != nil && c.Mode == r.Mode && c.Permits == r.Permits && c.Stay == r.Stay && sameDuration(c.Wait, r.Wait) && sameDuration(c.Delay, r.Delay)
+		return c != nil && c.Mode == r.Mode && c.Permits == r.Permits && c.Stay == r.Stay &&
+			sameDuration(c.Wait, r.Wait) && sameDuration(c.Delay, r.Delay)
 	case *apiv1.ReleaseLockRequest:
 		c := b.Message.Common.ReleaseLock
 		return c != nil && c.Close == r.Close && c.WaitingAlone == r.WaitingAlone

@@ -109,8 +109,9 @@ func checkLists(m *apiv1.CallGroup, request any) error {
 	n := len(m.NameLengths)
 	_, acquires := request.(*apiv1.AcquireLockRequest)
 	_, releases := request.(*apiv1.ReleaseLockRequest)
-	if len(m.TimeoutsMicros) != n || (acquires || releases) && len(m.Sessions) != n ||
-		releases && (len(m.Tokens) != n || len(m.Cancels) != n*ulidBytes) {
+	badSessions := (acquires || releases) && len(m.Sessions) != n
+	badReleases := releases && (len(m.Tokens) != n || len(m.Cancels) != n*ulidBytes)
+	if len(m.TimeoutsMicros) != n || badSessions || badReleases {
 		return fmt.Errorf("a list does not have one element for each of its %d calls", n)
 	}
 	// A call that opens a session derives request IDs from its own, as the group does. They would be
@@ -160,7 +161,14 @@ func (g *Group) Call(position int) *apiv1.Call {
 	switch r := g.request.(type) {
 	case *apiv1.LookupRequest:
 		id := g.Identity(position)
-		c.Lookup = &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key, Level: r.Level, Explain: r.Explain, MaxStaleness: r.MaxStaleness, MinIndex: r.MinIndex}
+		c.Lookup = &apiv1.LookupRequest{
+			Kind:         id.Kind,
+			Key:          id.Key,
+			Level:        r.Level,
+			Explain:      r.Explain,
+			MaxStaleness: r.MaxStaleness,
+			MinIndex:     r.MinIndex,
+		}
 	case *apiv1.PlaceRequest:
 		id := g.Identity(position)
 		c.Place = &apiv1.PlaceRequest{

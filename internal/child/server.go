@@ -15,7 +15,10 @@ type Server struct {
 
 // Args returns the server's command line after the binary, with flags at its end.
 func (s Server) Args(flags ...string) []string {
-	args := []string{"serve", "--name", s.Name, "--data-dir", s.DataDir, "--raft-addr", s.Raft, "--grpc-addr", s.GRPC, "--http-addr", s.HTTP}
+	args := []string{
+		"serve", "--name", s.Name, "--data-dir", s.DataDir,
+		"--raft-addr", s.Raft, "--grpc-addr", s.GRPC, "--http-addr", s.HTTP,
+	}
 	if len(s.Join) > 0 {
 		args = append(args, "--join", strings.Join(s.Join, ","))
 	}

@@ -52,7 +52,8 @@ func (l Lookup) Expand(ctx context.Context, address string) (endpoints []string,
 	ips = slices.Compact(ips)
 	for i, ip := range ips[:min(len(ips), AddressesMax)] {
 		endpoints = append(endpoints, address+"/"+ip.String())
-		several = several || i > 0 && ip.Is4() == ips[i-1].Is4()
+		sameFamily := i > 0 && ip.Is4() == ips[i-1].Is4()
+		several = several || sameFamily
 	}
 	return endpoints, several
 }

@@ -137,7 +137,8 @@ func (m *Monitor) onFailure(ctx context.Context, err error) {
 	} else {
 		next.survey = m.startSurvey(ctx)
 		next.handover = newHandover(m.member, next.survey, m.awaitFailures)
-		m.member.Logger().Error("the process is sick, and rejects new activations if a healthy one can take them", "member", m.member.Name(), "error", err)
+		m.member.Logger().Error("the process is sick, and rejects new activations if a healthy one can take them",
+			"member", m.member.Name(), "error", err)
 	}
 	m.sickness.Store(next)
 	if failures == sickAfter {

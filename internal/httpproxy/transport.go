@@ -44,7 +44,8 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 // RoundTripWhile is like RoundTrip, but grants each extra second only if alive returns true.
 func (t *Transport) RoundTripWhile(req *http.Request, alive func() bool) (*http.Response, error) {
 	req = LimitResends(req)
-	if req.Body == nil || req.ContentLength >= 0 && req.ContentLength <= ShortBodyBytes {
+	short := req.ContentLength >= 0 && req.ContentLength <= ShortBodyBytes
+	if req.Body == nil || short {
 		return t.Base.RoundTrip(req)
 	}
 	t.once.Do(func() {

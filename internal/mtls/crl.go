@@ -92,7 +92,9 @@ func loadRevocations(path string, issuers []*x509.Certificate, previous *revocat
 		if known {
 			signed++
 		} else {
-			r.unknownCA = &FileError{"CRL", path, fmt.Errorf("no CA in the CA file has signed list %d of %d, from %q: add that CA if it is in use, or else remove the list", n+1, len(lists), list.Issuer)}
+			r.unknownCA = &FileError{"CRL", path, fmt.Errorf("no CA in the CA file has signed list %d of %d, from %q: "+
+				"add that CA if it is in use, or else remove the list",
+				n+1, len(lists), list.Issuer)}
 		}
 		if next := list.NextUpdate; !next.IsZero() && (r.nextUpdate.IsZero() || next.Before(r.nextUpdate)) {
 			r.nextUpdate = next
@@ -102,7 +104,9 @@ func loadRevocations(path string, issuers []*x509.Certificate, previous *revocat
 		return nil, r.unknownCA
 	}
 	if n := r.retain(previous, issuers, byCA); n > 0 {
-		r.retained = &FileError{"CRL", path, fmt.Errorf("the file lacks %d of the earlier revocations, and has no newer list of their CA; they stay in force only until a restart: install the newest list", n)}
+		r.retained = &FileError{"CRL", path, fmt.Errorf(
+			"the file lacks %d of the earlier revocations, and has no newer list of their CA; "+
+				"they stay in force only until a restart: install the newest list", n)}
 	}
 	var signatures, entries []string
 	for _, l := range r.lists {

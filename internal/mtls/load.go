@@ -40,7 +40,12 @@ func load(f Files) (*credentials, error) {
 	if len(authorities) == 0 {
 		return nil, &FileError{"CA", f.CA, err}
 	}
-	c := &credentials{certificate: &certificate, chain: chain, authorities: x509.NewCertPool(), issuers: slices.Concat(authorities, chain[1:])}
+	c := &credentials{
+		certificate: &certificate,
+		chain:       chain,
+		authorities: x509.NewCertPool(),
+		issuers:     slices.Concat(authorities, chain[1:]),
+	}
 	var raw []string
 	for _, a := range authorities {
 		c.authorities.AddCert(a)
@@ -76,7 +81,8 @@ func loadPair(certPath, keyPath string) (pair tls.Certificate, chain []*x509.Cer
 	case bytes.Contains(key, []byte("BEGIN ENCRYPTED")), bytes.Contains(key, []byte(",ENCRYPTED")):
 		return pair, nil, &FileError{"Key", keyPath, errors.New("the key is encrypted: remove its passphrase with openssl pkey")}
 	case strings.Contains(err.Error(), "does not match"): // crypto/tls exports no error for this
-		return pair, nil, &FileError{"Cert", certPath, fmt.Errorf("the file's first certificate, %q, does not match the key in %q", chain[0].Subject, keyPath)}
+		return pair, nil, &FileError{"Cert", certPath, fmt.Errorf(
+			"the file's first certificate, %q, does not match the key in %q", chain[0].Subject, keyPath)}
 	}
 	return pair, nil, &FileError{"Key", keyPath, err}
 }

@@ -164,7 +164,10 @@ func (l *listener) Accept() (net.Conn, error) {
 func (k *Keys) serverConfig(raw *trackedConn, from Callers, protocols []string) *tls.Config {
 	own := k.current()
 	c := &tls.Config{
-		Certificates: []tls.Certificate{*own.certificate}, ClientCAs: own.authorities, ClientAuth: tls.RequireAndVerifyClientCert, NextProtos: protocols,
+		Certificates:           []tls.Certificate{*own.certificate},
+		ClientCAs:              own.authorities,
+		ClientAuth:             tls.RequireAndVerifyClientCert,
+		NextProtos:             protocols,
 		SessionTicketsDisabled: true, // verify each connection against the current CAs
 	}
 	c.VerifyConnection = func(s tls.ConnectionState) error {
@@ -186,7 +189,7 @@ func (k *Keys) serverConfig(raw *trackedConn, from Callers, protocols []string) 
 // Failed reports whether err is a TLS authentication error, which a retry will not fix. It matches
 // the message because crypto/tls has no exported type for alerts from the peer.
 func Failed(err error) bool {
-	return errors.Is(err, ErrNotAServer) || err != nil && strings.Contains(err.Error(), "tls: ")
+	return errors.Is(err, ErrNotAServer) || (err != nil && strings.Contains(err.Error(), "tls: "))
 }
 
 // Client performs a TLS handshake on c. The server's certificate must be valid for the host in

@@ -134,7 +134,8 @@ func (k *Keys) closeUntrusted(s *fileState, open map[*trackedConn]*admission) {
 		k.open.mu.Unlock()
 	}
 	for cause, list := range closed {
-		k.warn("closed the connections of a certificate that is no longer trusted", "connections", len(list), "address", list[0], "cause", cause)
+		k.warn("closed the connections of a certificate that is no longer trusted",
+			"connections", len(list), "address", list[0], "cause", cause)
 	}
 }
 

@@ -107,8 +107,10 @@ func (a *Authority) Revoke(serials ...*big.Int) (*x509.RevocationList, error) {
 		}
 	}
 	for _, serial := range serials {
-		if !slices.ContainsFunc(next.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(serial) == 0 }) {
-			next.RevokedCertificateEntries = append(next.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: serial, RevocationTime: now})
+		hasSerial := func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(serial) == 0 }
+		if !slices.ContainsFunc(next.RevokedCertificateEntries, hasSerial) {
+			entry := x509.RevocationListEntry{SerialNumber: serial, RevocationTime: now}
+			next.RevokedCertificateEntries = append(next.RevokedCertificateEntries, entry)
 		}
 	}
 	der, err := x509.CreateRevocationList(rand.Reader, next, a.pair.Leaf, a.pair.PrivateKey.(crypto.Signer)) // as tls.Certificate promises

@@ -26,7 +26,8 @@ func CheckServer(c *x509.Certificate, servers ...string) error {
 	if slices.ContainsFunc(servers, func(a string) bool { return c.VerifyHostname(hostOf(a)) == nil }) {
 		return nil
 	}
-	return fmt.Errorf("%w: %q has no extended key usage and no role, and names no host in this server's --join or --advertise", ErrNotAServer, c.Subject)
+	return fmt.Errorf("%w: %q has no extended key usage and no role, "+
+		"and names no host in this server's --join or --advertise", ErrNotAServer, c.Subject)
 }
 
 // AnyUsage reports whether c has no extended key usage, which makes it valid for any use.
@@ -75,7 +76,9 @@ func (k *Keys) Status(addresses ...string) Status {
 			{x509.ExtKeyUsageClientAuth, "clientAuth", "connect to other servers"},
 		} {
 			if _, end, err := c.verify(c.chain, use.usage); err != nil {
-				errs = append(errs, fmt.Errorf("the certificate or one of its issuers lacks the extended key usage %s, which a server needs to %s", use.name, use.purpose))
+				errs = append(errs, fmt.Errorf(
+					"the certificate or one of its issuers lacks the extended key usage %s, which a server needs to %s",
+					use.name, use.purpose))
 			} else if end.Before(notAfter) {
 				notAfter = end
 			}
@@ -97,12 +100,18 @@ func (k *Keys) Status(addresses ...string) Status {
 // verify verifies a chain for one use, and returns when it expires. If there are several chains,
 // as after a CA certificate is renewed, the one that lasts longest counts. If there is none, it
 // returns the earliest expiry that it knows.
-func (c *credentials) verify(presented []*x509.Certificate, usage x509.ExtKeyUsage) (chains [][]*x509.Certificate, notAfter time.Time, err error) {
+func (c *credentials) verify(
+	presented []*x509.Certificate, usage x509.ExtKeyUsage,
+) (chains [][]*x509.Certificate, notAfter time.Time, err error) {
 	intermediates := x509.NewCertPool()
 	for _, i := range presented[1:] {
 		intermediates.AddCert(i)
 	}
-	chains, err = presented[0].Verify(x509.VerifyOptions{Roots: c.authorities, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
+	chains, err = presented[0].Verify(x509.VerifyOptions{
+		Roots:         c.authorities,
+		Intermediates: intermediates,
+		KeyUsages:     []x509.ExtKeyUsage{usage},
+	})
 	if err == nil {
 		for _, chain := range chains {
 			if end := earliestExpiry(chain); end.After(notAfter) {
@@ -116,7 +125,8 @@ func (c *credentials) verify(presented []*x509.Certificate, usage x509.ExtKeyUsa
 		known = append(slices.Clip(known), e.Cert)
 		err = validityError(e.Cert, e.Cert == presented[0])
 	} else if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		err = fmt.Errorf("%w: add the issuer %q to the certificate file if it is an intermediate CA, or else to the CA file", err, presented[len(presented)-1].Issuer)
+		err = fmt.Errorf("%w: add the issuer %q to the certificate file if it is an intermediate CA, or else to the CA file",
+			err, presented[len(presented)-1].Issuer)
 	}
 	return nil, earliestExpiry(known), err
 }

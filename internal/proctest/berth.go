@@ -123,7 +123,10 @@ type Agent struct {
 func (l *Lab) NewAgent(name string, service Service, flags ...string) *Agent {
 	l.T.Helper()
 	a := &Agent{Daemon: Daemon{Admin: l.Address()}, Listen: l.Address(), Upstream: l.Address()}
-	args := []string{"agent", "--name", name, "--server", strings.Join(l.Servers, ","), "--listen", a.Listen, "--admin-listen", a.Admin, "--shutdown-delay=0"}
+	args := []string{
+		"agent", "--name", name, "--server", strings.Join(l.Servers, ","),
+		"--listen", a.Listen, "--admin-listen", a.Admin, "--shutdown-delay=0",
+	}
 	if service != nil {
 		flags = slices.Concat([]string{"--upstream", a.Upstream}, flags, []string{"--"}, service(Port(a.Upstream)))
 	}

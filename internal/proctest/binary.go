@@ -73,7 +73,8 @@ func build(name, flag string) (string, error) {
 		return "", fmt.Errorf("lock %s: %w", dir, err)
 	}
 	path := filepath.Join(dir, "berth")
-	if out, err := exec.Command("go", "-C", root, "build", flag, "-buildvcs=false", "-ldflags=-w", "-o", path, "./cmd/berth").CombinedOutput(); err != nil {
+	cmd := exec.Command("go", "-C", root, "build", flag, "-buildvcs=false", "-ldflags=-w", "-o", path, "./cmd/berth")
+	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w\n%s", err, out)
 	}
 	return path, nil

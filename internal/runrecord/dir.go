@@ -62,7 +62,8 @@ func Open(path string, log *slog.Logger) (_ *Dir, err error) {
 func (d *Dir) Hold(r Record) (withdraw func()) {
 	withdraw, err := hold(filepath.Join(d.path, rand.Text()+suffix), d.boot, r)
 	if err != nil {
-		d.log.Warn("cannot write a run record; after a crash, identities will wait for the lease", "member", r.Name, "dir", d.path, "error", err)
+		d.log.Warn("cannot write a run record; after a crash, identities will wait for the lease",
+			"member", r.Name, "dir", d.path, "error", err)
 		return func() {}
 	}
 	return sync.OnceFunc(withdraw)

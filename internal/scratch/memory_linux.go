@@ -9,7 +9,10 @@ const shmDir = "/dev/shm"
 // none. It is for files that need not survive a power loss.
 func InMemory() string {
 	var fs unix.Statfs_t
-	if err := unix.Statfs(shmDir, &fs); err != nil || fs.Type != unix.TMPFS_MAGIC || fs.Bavail*uint64(fs.Bsize) < minFreeBytes || unix.Access(shmDir, unix.W_OK) != nil {
+	if err := unix.Statfs(shmDir, &fs); err != nil || fs.Type != unix.TMPFS_MAGIC {
+		return ""
+	}
+	if fs.Bavail*uint64(fs.Bsize) < minFreeBytes || unix.Access(shmDir, unix.W_OK) != nil {
 		return ""
 	}
 	return shmDir

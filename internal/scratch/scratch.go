@@ -30,7 +30,9 @@ func New(dir, prefix string) (string, error) {
 	}
 	for _, path := range old {
 		var pid, rest int
-		if _, err := fmt.Sscanf(filepath.Base(path), prefix+"-%d-%d", &pid, &rest); err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
+		_, err := fmt.Sscanf(filepath.Base(path), prefix+"-%d-%d", &pid, &rest)
+		ownerExited := err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
+		if ownerExited {
 			killProcesses(path)
 			_ = os.RemoveAll(path) // fails for another user's directory
 		}
