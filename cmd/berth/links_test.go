@@ -23,9 +23,6 @@ var (
 // untrackedDirs may hold other versions of the source, or files that only root can read.
 var untrackedDirs = []string{".git", ".ci/cache", ".ci/failed", ".ci/faults", "berth-faults", "out"}
 
-// movedPages only link to the new place of their text. They exist because a release names them.
-var movedPages = []string{"docs/overload.md", "docs/sizing.md"}
-
 // TestReadme_Links checks the relative links of the manual, and the pages that source files cite.
 // It also checks that the index links to every page.
 func TestReadme_Links(t *testing.T) {
@@ -36,7 +33,7 @@ func TestReadme_Links(t *testing.T) {
 	const index = "docs/README.md"
 	links := readProse(t, repo, index)
 	for _, page := range manualPages(t, repo) {
-		if page != index && !slices.Contains(movedPages, page) && !strings.Contains(links, "("+strings.TrimPrefix(page, "docs/")+")") {
+		if page != index && !strings.Contains(links, "("+strings.TrimPrefix(page, "docs/")+")") {
 			t.Errorf("%s does not link to %s", index, page)
 		}
 	}
@@ -145,7 +142,7 @@ func readProse(t *testing.T, repo fs.FS, name string) string {
 }
 
 // hasAnchor reports whether GitHub derives anchor from one of the headings in markdown, or
-// whether markdown keeps it for a heading that has moved.
+// whether markdown keeps it because a release prints it.
 func hasAnchor(markdown, anchor string) bool {
 	if strings.Contains(markdown, `<a id="`+anchor+`">`) {
 		return true
