@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,14 +12,13 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/fence"
-	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/lookupclient/internal/examplecluster"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode"
 )
 
 // A process hosts carts, and a request is routed to the owner of one.
 func Example() {
-	servers, stop := exampleCluster()
+	servers, stop := examplecluster.Start()
 	defer stop()
 
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
@@ -86,7 +84,7 @@ func Example() {
 
 // A process joins the cluster to host carts, and leaves when it shuts down.
 func ExampleClient_Join() {
-	servers, stop := exampleCluster()
+	servers, stop := examplecluster.Start()
 	defer stop()
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
@@ -124,7 +122,7 @@ func ExampleClient_Join() {
 
 // An owner serves a request only under the epoch that the caller got from the cluster.
 func ExampleMember_Do() {
-	servers, stop := exampleCluster()
+	servers, stop := examplecluster.Start()
 	defer stop()
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
@@ -189,16 +187,23 @@ func ExampleState_Batch() {
 		return nil
 	}
 
-	cluster, err := lookuptest.Open(lookuptest.Config{Servers: 1})
+	servers, stop := examplecluster.Start()
+	defer stop()
+	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer cluster.Close()
-	member := cluster.Join(lookupclient.MemberConfig{
-		Name: "tickets-1", Kinds: map[string]lookupclient.Kind{"show": shows.Kind(lookupclient.Kind{})},
-	})
+	defer client.Close()
 	ctx := context.Background()
-	p, err := cluster.Client().Resolve(ctx, placement.Identity{Kind: "show", Key: "42"})
+	member, err := client.Join(ctx, lookupclient.MemberConfig{
+		Name: "tickets-1", Address: "10.0.0.7:8080",
+		Kinds: map[string]lookupclient.Kind{"show": shows.Kind(lookupclient.Kind{})},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer member.Close()
+	p, err := client.Resolve(ctx, placement.Identity{Kind: "show", Key: "42"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -222,7 +227,7 @@ func ExampleState_Batch() {
 // Background work checks the lease right before it writes to a resource, and sends its epoch with
 // the write. Requests run in [lookupclient.Member.Do] instead.
 func ExampleActivation_Check() {
-	servers, stop := exampleCluster()
+	servers, stop := examplecluster.Start()
 	defer stop()
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
@@ -257,7 +262,7 @@ func ExampleActivation_Check() {
 // Only one process at a time writes the report. The resource rejects tokens that are smaller than
 // one it has seen.
 func ExampleSession_Acquire() {
-	servers, stop := exampleCluster()
+	servers, stop := examplecluster.Start()
 	defer stop()
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
@@ -298,7 +303,7 @@ func ExampleSession_Acquire() {
 
 // A program tracks all owners by reading a snapshot and then following the events.
 func ExampleClient_Watch() {
-	servers, stop := exampleCluster()
+	servers, stop := examplecluster.Start()
 	defer stop()
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
@@ -346,30 +351,10 @@ func ExampleClient_Watch() {
 	// from here on: true
 }
 
-// exampleCluster starts a single-server cluster in this process. In production, each server is its
-// own "berth serve" process.
-func exampleCluster() (servers []string, stop func()) {
-	dir, err := os.MkdirTemp("", "berth-example-")
-	if err != nil {
-		log.Fatal(err)
-	}
-	node, err := raftnode.Open(raftnode.Config{
-		Name: "s1", DataDir: dir, RaftAddress: "127.0.0.1:0", GRPCAddress: "127.0.0.1:0", HTTPAddress: "127.0.0.1:0",
-	})
-	if err != nil {
-		log.Fatal(err)
-	}
-	return []string{node.GRPCAddr()}, func() {
-		if err := errors.Join(node.Close(context.Background()), os.RemoveAll(dir)); err != nil {
-			log.Fatal(err)
-		}
-	}
-}
-
 // A program that calls owners frequently caches them. A cached placement is only a hint; the owner
 // rejects a wrong epoch.
 func ExampleClient_Forget() {
-	servers, stop := exampleCluster()
+	servers, stop := examplecluster.Start()
 	defer stop()
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers, Cache: 1_000_000})
 	if err != nil {
@@ -407,7 +392,7 @@ func ExampleClient_Forget() {
 
 // Hooks feed any metrics library.
 func ExampleHooks() {
-	servers, stop := exampleCluster()
+	servers, stop := examplecluster.Start()
 	defer stop()
 	var activations, failed, retries atomic.Int64
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers, Hooks: lookupclient.Hooks{
@@ -445,7 +430,7 @@ func ExampleHooks() {
 // A message is delivered to the owner of a cart. The first attempt fails, for example because the
 // owner has died or restarted.
 func ExampleClient_Reach() {
-	servers, stop := exampleCluster()
+	servers, stop := examplecluster.Start()
 	defer stop()
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers, Cache: 1_000_000, Attempts: 10})
 	if err != nil {

@@ -11,18 +11,19 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
-	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/lookupclient/internal/examplecluster"
 	"github.com/berth/berth/placement"
 )
 
 // A member serves carts over HTTP, and a caller reaches a cart without knowing its owner.
 func Example() {
-	cluster, err := lookuptest.Open(lookuptest.Config{Servers: 1})
+	servers, stop := examplecluster.Start()
+	defer stop()
+	client, err := lookupclient.Open(lookupclient.Config{Servers: servers, Cache: 100_000})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer cluster.Close()
-	client := cluster.Client() // in a service, lookupclient.Open with a Config.Cache
+	defer client.Close()
 	ctx := context.Background()
 
 	// The member registers the address of its HTTP server.

@@ -9,20 +9,17 @@ import (
 	"os"
 
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/lookupclient/internal/examplecluster"
 	"github.com/berth/berth/lookupclient/service"
 )
 
 // A service counts the visits to each page. All requests for one page run on its owner, one at a time.
 func Example() {
-	cluster, err := lookuptest.Open(lookuptest.Config{Servers: 1})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer cluster.Close()
+	servers, stopCluster := examplecluster.Start()
+	defer stopCluster()
 
 	s := service.Service{Listen: "127.0.0.1:0"}
-	s.Client = cluster.Config("pages-1") // by default, the servers are those in $BERTH_SERVER
+	s.Client.Servers = servers // by default, the servers are those in $BERTH_SERVER
 	s.Host("page", lookupclient.Kind{
 		Serial: true,
 		Activate: func(_ context.Context, a *lookupclient.Activation) error {

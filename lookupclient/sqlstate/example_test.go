@@ -6,7 +6,7 @@ import (
 	"log"
 
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/lookupclient/internal/examplecluster"
 	"github.com/berth/berth/lookupclient/sqlstate"
 	"github.com/berth/berth/placement"
 )
@@ -21,15 +21,21 @@ func Example() {
 		log.Fatal(err)
 	}
 
-	cluster, err := lookuptest.Open(lookuptest.Config{Servers: 1})
+	servers, stop := examplecluster.Start()
+	defer stop()
+	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer cluster.Close()
-	member := cluster.Join(lookupclient.MemberConfig{
-		Name:  "shop-1",
+	defer client.Close()
+	member, err := client.Join(ctx, lookupclient.MemberConfig{
+		Name: "shop-1", Address: "10.0.0.7:8080",
 		Kinds: map[string]lookupclient.Kind{"cart": carts.Kind(lookupclient.Kind{})},
 	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer member.Close()
 
 	for _, item := range []string{"apple", "pear"} {
 		add := func(ctx context.Context, a *lookupclient.Activation) error {
@@ -42,7 +48,7 @@ func Example() {
 			return err
 		}
 		id := placement.Identity{Kind: "cart", Key: "42"}
-		err := cluster.Client().Reach(ctx, id, func(ctx context.Context, p lookupclient.Placement) error {
+		err := client.Reach(ctx, id, func(ctx context.Context, p lookupclient.Placement) error {
 			return member.Do(ctx, id, p.Epoch, add)
 		})
 		if err != nil {
