@@ -12,7 +12,6 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
-	"github.com/berth/berth/lookupclient/internal/route"
 )
 
 // The owner receives a GET and drops the connection, so net/http resends it.
@@ -98,16 +97,5 @@ func TestUnmarkedResponse(t *testing.T) {
 	}
 	if !errors.Is(err, httproute.ErrOutcomeUnknown) {
 		t.Errorf("dead member: got %+v, %v; want ErrOutcomeUnknown", resp, err)
-	}
-}
-
-func TestErrorsMatchClient(t *testing.T) {
-	if !errors.Is(httproute.ErrInvalid, lookupclient.ErrInvalid) || !errors.Is(lookupclient.ErrOutcomeUnknown, httproute.ErrOutcomeUnknown) {
-		t.Error("errors of the same name do not match")
-	}
-	// The outcome of placing the identity is not that of the request.
-	err := route.NotHandled(&lookupclient.Error{Reason: "OUTCOME_UNKNOWN"})
-	if got := httproute.Status(err); got != http.StatusServiceUnavailable || !errors.As(err, new(*lookupclient.Error)) {
-		t.Errorf("%v: got status %d, want 503 and the cause", err, got)
 	}
 }

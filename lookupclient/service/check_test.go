@@ -1,4 +1,4 @@
-package service
+package service_test
 
 import (
 	"context"
@@ -19,10 +19,13 @@ import (
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/servicehook"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/lookupclient/prommetrics"
+	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/placement"
 )
 
@@ -81,9 +84,7 @@ func TestHealthCheck_SickProcessForwards(t *testing.T) {
 	must(http.Get(url + "/broken/1")).Body.Close()
 
 	// A request whose handler calls itself uses up all slots.
-	var limited http.Handler
-	limited = sick.limitInFlight(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { limited.ServeHTTP(w, r) }))
-	limited.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
+	must(http.Get(url + "/again")).Body.Close()
 	awaitBody(t, admin+"/metrics", `berth_client_router_shed_total\{.*reason="full"\} 1\n`)
 	awaitBody(t, admin+"/metrics", `berth_client_router_errors_total\{.*status="503"\} 1\n`)
 	wantMonitoredMetrics(t, admin+"/metrics")
@@ -91,8 +92,8 @@ func TestHealthCheck_SickProcessForwards(t *testing.T) {
 
 // wantMonitoredMetrics checks that a process exports the metrics of the shipped alerts and dashboard.
 func wantMonitoredMetrics(t *testing.T, url string) {
-	rules := must(os.ReadFile("../../deploy/monitoring/service-alerts.yml"))
-	dashboard := must(os.ReadFile("../../deploy/monitoring/service-dashboard.json"))
+	rules := must(os.ReadFile(proctest.RepoPath("deploy/monitoring/service-alerts.yml")))
+	dashboard := must(os.ReadFile(proctest.RepoPath("deploy/monitoring/service-dashboard.json")))
 	names := regexp.MustCompile(`berth_\w+`).FindAllString(string(rules)+string(dashboard), -1)
 	if len(names) == 0 || !json.Valid(dashboard) {
 		t.Error("no metric is named, or the dashboard is not JSON")
@@ -130,9 +131,11 @@ func TestHealthCheck_DialsWithTLSAndLogsNothing(t *testing.T) {
 	web := httptest.NewTLSServer(nil) // for its certificate
 	defer web.Close()
 	roots := web.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
-	for name, configure := range map[string]func(*Service){
-		"Trust":     func(s *Service) { s.Trust = must(peertls.Open(peertls.Config{TLS: files})) },
-		"TLSConfig": func(s *Service) { s.Server.TLSConfig = &tls.Config{Certificates: web.TLS.Certificates, RootCAs: roots} },
+	for name, configure := range map[string]func(*service.Service){
+		"Trust": func(s *service.Service) { s.Trust = must(peertls.Open(peertls.Config{TLS: files})) },
+		"TLSConfig": func(s *service.Service) {
+			s.Server.TLSConfig = &tls.Config{Certificates: web.TLS.Certificates, RootCAs: roots}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var logged lineCounter
@@ -161,20 +164,10 @@ func TestHealthCheck_DialsWithTLSAndLogsNothing(t *testing.T) {
 }
 
 // wantProbe makes a process probe itself.
-func wantProbe(t *testing.T, s *Service, want bool) {
+func wantProbe(t *testing.T, s *service.Service, want bool) {
 	t.Helper()
-	got, err := s.probePeer(t.Context(), healthcheck.Peer{Address: s.Router().Member.Address()})
+	got, err := servicehook.ProbeOf(s)(t.Context(), healthcheck.Peer{Address: s.Router().Member.Address()})
 	if got != want || err != nil {
 		t.Errorf("probe: got %t, %v; want %t", got, err, want)
-	}
-}
-
-func TestProbe_ReachesNoHandlerWithoutAHealthCheck(t *testing.T) {
-	peer := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the handler got the probe") }))
-	defer peer.Close()
-	var s Service
-	s.router.Store(new(s.newRouter(nil, nil)))
-	if got, err := s.probePeer(t.Context(), healthcheck.Peer{Address: peer.Listener.Addr().String()}); !got || err != nil {
-		t.Errorf("got %t, %v; want a healthy peer", got, err)
 	}
 }

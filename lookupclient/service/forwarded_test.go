@@ -19,7 +19,7 @@ import (
 var firstCart = placement.Identity{Kind: "cart", Key: "1"}
 
 func TestHandlePeer_RejectsForwardedUsers(t *testing.T) {
-	cluster := startCluster(t)
+	cluster := newCluster(t)
 	owner := servicetest.Start(t, cluster, "first", newShop("first")).URL
 	want(t, get(nil, owner+"/carts/1/", "User", "ann"), "200 first")
 
@@ -51,7 +51,7 @@ func TestHandlePeer_RejectsForwardedUsers(t *testing.T) {
 }
 
 func TestHandlePeer_AcceptsCalls(t *testing.T) {
-	cluster := startCluster(t)
+	cluster := newCluster(t)
 	first, second := newShop("first"), newShop("second")
 	callWithClone := func(w http.ResponseWriter, r *http.Request) {
 		call := r.Clone(r.Context())
@@ -82,7 +82,7 @@ func TestHandlePeer_AcceptsCalls(t *testing.T) {
 func TestMiddleware_ArrivalAndAddress(t *testing.T) {
 	const user = "[2001:db8::7%zone;a,b]:1234"
 	for userRemoteAddr, wantAddress := range map[bool]string{false: "200 127.", true: "200 " + user} {
-		cluster := startCluster(t)
+		cluster := newCluster(t)
 		var arrivals atomic.Int64
 		start := func(name string) string {
 			s := &service.Service{UserRemoteAddr: userRemoteAddr}

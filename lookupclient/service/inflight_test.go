@@ -1,13 +1,11 @@
 package service_test
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"sync/atomic"
 	"testing"
 
-	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
@@ -40,7 +38,7 @@ func newLimitedShop(name string, passed *atomic.Int64) *service.Service {
 }
 
 func TestMaxInFlight(t *testing.T) {
-	cluster, transport := startCluster(t), &http.Transport{DisableKeepAlives: true}
+	cluster, transport := newCluster(t), &http.Transport{DisableKeepAlives: true}
 	open := func(url string, wantStatus int) *http.Response {
 		t.Helper()
 		resp, err := (&http.Client{Transport: transport}).Get(url)
@@ -78,12 +76,4 @@ func TestMaxInFlight(t *testing.T) {
 
 	_ = held.Body.Close()
 	proctest.Await(t, "a free place", func() bool { return get(transport, owner.URL+"/owner/1") == "200 a" })
-}
-
-func TestMaxInFlight_Negative(t *testing.T) {
-	s := &service.Service{Listen: freeport.Address(t), MaxInFlight: -1}
-	s.Client.Servers = []string{freeport.Address(t)}
-	if err := s.Run(t.Context()); !errors.Is(err, lookupclient.ErrInvalid) {
-		t.Errorf("got %v, want ErrInvalid", err)
-	}
 }

@@ -1,4 +1,4 @@
-package service
+package service_test
 
 import (
 	"fmt"
@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/berth/berth/lookupclient/service"
 )
 
 // work is what a fleet has done for its users.
@@ -141,10 +143,10 @@ func TestOverloadWastesNoWork(t *testing.T) {
 	}
 }
 
-func (x overload) measure(t *testing.T, times int, configure func(*Service)) (w work) {
+func (x overload) measure(t *testing.T, times int, configure func(*service.Service)) (w work) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, true)
-		f.configure = func(s *Service) {
+		f.configure = func(s *service.Service) {
 			s.HealthCheck = nil // it has its own connection, which the database here lacks
 			if configure != nil {
 				configure(s)
@@ -164,7 +166,7 @@ func (x overload) measure(t *testing.T, times int, configure func(*Service)) (w 
 }
 
 // usePlainLimit replaces MaxInFlight by that of release 0.8.0, which rejects only on arrival.
-func usePlainLimit(s *Service) {
+func usePlainLimit(s *service.Service) {
 	slots := make(chan struct{}, s.MaxInFlight)
 	s.MaxInFlight = 0
 	s.OnArrival = func(next http.Handler) http.Handler {

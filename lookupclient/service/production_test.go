@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -27,10 +26,6 @@ import (
 	"github.com/berth/berth/lookupclient/service/servicetest"
 	"github.com/berth/berth/placement"
 )
-
-func startCluster(t *testing.T) *lookuptest.Cluster {
-	return lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})
-}
 
 type userKey struct{}
 
@@ -108,7 +103,7 @@ func trustOf(t *testing.T, files lookupclient.TLSFiles) *peertls.Trust {
 func TestPeerListen(t *testing.T) {
 	issue := issuer(t)
 	member := trustOf(t, issue("shop", mtls.Profile{Role: role.Member, Kinds: []string{"cart"}}))
-	cluster := startCluster(t)
+	cluster := newCluster(t)
 	first, second := newShop("first"), newShop("second")
 	for _, s := range []*service.Service{first, second} {
 		s.PeerListen = "127.0.0.1:0"
@@ -189,7 +184,7 @@ func TestReadiness_FollowsTheLease(t *testing.T) {
 }
 
 func TestShutdownDelay_KeepsForwarding(t *testing.T) {
-	cluster := startCluster(t)
+	cluster := newCluster(t)
 	s := newShop("first")
 	s.Client = cluster.Config("first")
 	s.ShutdownDelay = 3 * time.Second
@@ -220,7 +215,7 @@ func TestShutdownDelay_KeepsForwarding(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	s := newShop("first")
 	s.Metrics = prommetrics.New()
-	p := servicetest.Start(t, startCluster(t), "first", s)
+	p := servicetest.Start(t, newCluster(t), "first", s)
 	want(t, get(nil, p.URL+"/carts/1/", "User", "ann"), "200")
 	metrics := get(nil, p.AdminURL+"/metrics")
 	for _, series := range []string{
@@ -231,18 +226,6 @@ func TestMetrics(t *testing.T) {
 		"go_goroutines",
 	} {
 		want(t, metrics, series)
-	}
-}
-
-func TestImports_NoMetricsLibraryOrServer(t *testing.T) {
-	imports, err := exec.Command("go", "list", "-deps", ".").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, heavy := range []string{"prometheus", "go.opentelemetry.io/otel/sdk", "hashicorp", "\ntesting\n"} {
-		if strings.Contains(string(imports), heavy) {
-			t.Errorf("every service links %q", heavy)
-		}
 	}
 }
 
@@ -327,6 +310,6 @@ func TestEnvironment(t *testing.T) {
 		want(t, lab.Read("warnings"), "set PeerListen")
 	})
 	t.Run("a program with its own servers gets no files", func(t *testing.T) {
-		servicetest.Start(t, startCluster(t), "first", newShop("first"))
+		servicetest.Start(t, newCluster(t), "first", newShop("first"))
 	})
 }

@@ -1,4 +1,4 @@
-package service
+package service_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/lookupclient/service"
 )
 
 func TestMaxInFlight_ShedsOnlyTheCallOfAnOrdinaryHandler(t *testing.T) {
@@ -28,7 +29,7 @@ func TestMaxInFlight_ShedsOnlyTheCallOfAnOrdinaryHandler(t *testing.T) {
 			}
 			shedCalls.Add(1)
 		}
-		f.configure = func(s *Service) {
+		f.configure = func(s *service.Service) {
 			s.Handler = func(routes *http.ServeMux) http.Handler {
 				routes.HandleFunc("/page", func(_ http.ResponseWriter, req *http.Request) { callBoth(req.Context(), s.Router()) })
 				return routes
@@ -54,7 +55,7 @@ func TestMaxInFlight_ShedsOnlyTheCallOfAnOrdinaryHandler(t *testing.T) {
 func TestMaxInFlight_HangingKindsLeaveRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, true)
-		f.configure = func(s *Service) {
+		f.configure = func(s *service.Service) {
 			s.Host("draft", lookupclient.Kind{Activate: f.loadNote})
 			s.Handle("/drafts/{key}", "draft", f.serveNote)
 		}
@@ -79,7 +80,7 @@ func TestMaxInFlight_HangingKindsLeaveRoom(t *testing.T) {
 func TestMaxInFlight_BusyKeyLeavesRoomAtItsOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, true)
-		f.configure = func(s *Service) {
+		f.configure = func(s *service.Service) {
 			s.HealthCheck = nil
 			note := s.Member.Kinds["note"]
 			note.MaxQueued = smallLimit / 2

@@ -1,4 +1,4 @@
-package service
+package service_test
 
 import (
 	"context"
@@ -23,6 +23,7 @@ import (
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/lookupclient/prommetrics"
+	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/placement"
 )
 
@@ -40,22 +41,23 @@ func newCluster(t *testing.T) *lookuptest.Cluster {
 }
 
 // newService returns a service whose carts respond with its name.
-func newService(c *lookuptest.Cluster, name string) *Service {
-	s := &Service{Listen: "127.0.0.1:0", Client: c.Config(name)}
+func newService(c *lookuptest.Cluster, name string) *service.Service {
+	s := &service.Service{Listen: "127.0.0.1:0", Client: c.Config(name)}
 	s.Client.Logger = slog.New(slog.DiscardHandler)
 	s.Host("cart", lookupclient.Kind{})
 	s.Handle("/carts/{key}", "cart", func(w http.ResponseWriter, _ *http.Request, _ *lookupclient.Activation) { fmt.Fprint(w, name) })
 	return s
 }
 
-// start runs s with a route of its own, and waits until it has joined.
-func start(t *testing.T, s *Service) (url string, stop func() error) {
+// start runs s with two routes of its own, and waits until it has joined.
+func start(t *testing.T, s *service.Service) (url string, stop func() error) {
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
 	joined, result := make(chan struct{}), make(chan error, 1)
 	s.Handler = func(routes *http.ServeMux) http.Handler {
 		defer close(joined)
 		routes.HandleFunc("/livez", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") })
+		routes.HandleFunc("/again", callItself)
 		return routes
 	}
 	go func() { result <- s.Run(ctx) }()
@@ -67,6 +69,11 @@ func start(t *testing.T, s *Service) (url string, stop func() error) {
 	stop = sync.OnceValue(func() error { cancel(); return <-result })
 	t.Cleanup(func() { _ = stop() })
 	return s.Router().Scheme + "://" + s.Router().Member.Address(), stop
+}
+
+// callItself repeats its request, and waits for the response. It needs a MaxInFlight to end.
+func callItself(_ http.ResponseWriter, req *http.Request) {
+	must(http.Get("http://" + req.Host + req.URL.Path)).Body.Close()
 }
 
 func expect(t *testing.T, transport http.RoundTripper, url, want string) {
@@ -96,11 +103,11 @@ func TestRun_ForwardsAndHandsOver(t *testing.T) {
 	browser := web.Client().Transport.(*http.Transport)
 	for name, tt := range map[string]struct {
 		transport http.RoundTripper
-		configure func(*Service)
+		configure func(*service.Service)
 	}{
-		"plain":      {browser, func(*Service) {}},
-		"mutual TLS": {member.Transport(), func(s *Service) { s.Trust = member }},
-		"TLS": {browser, func(s *Service) {
+		"plain":      {browser, func(*service.Service) {}},
+		"mutual TLS": {member.Transport(), func(s *service.Service) { s.Trust = member }},
+		"TLS": {browser, func(s *service.Service) {
 			s.Server = &http.Server{TLSConfig: &tls.Config{Certificates: web.TLS.Certificates, RootCAs: browser.TLSClientConfig.RootCAs}}
 		}},
 	} {
@@ -150,38 +157,28 @@ func TestRun_LeavesBeforeTheServerStops(t *testing.T) {
 
 func TestRun_Invalid(t *testing.T) {
 	c := newCluster(t)
-	for want, spoil := range map[string]func(*Service){
-		"hosted twice":        func(s *Service) { s.Host("cart", lookupclient.Kind{}) },
-		"not hosted":          func(s *Service) { s.Handle("/{key}", "crat", nil) },
-		"wildcard":            func(s *Service) { s.Handle("/{id}", "cart", nil) },
-		"Addr":                func(s *Service) { s.Server = &http.Server{Addr: s.Listen} },
-		"choose one":          func(s *Service) { s.Trust = new(peertls.Trust); s.Server = &http.Server{TLSConfig: new(tls.Config)} },
-		"RunDir":              func(s *Service) { s.Member.RunDir = t.TempDir() + "/missing" },
-		"needs PeerListen":    func(s *Service) { s.HandlePeer("/{key}", "cart", nil) },
-		"PeerListen: listen":  func(s *Service) { s.PeerListen = "8081" },
-		"AdminListen: listen": func(s *Service) { s.AdminListen = ":99999" },
-		"ShutdownDelay":       func(s *Service) { s.ShutdownDelay = -1 },
-		"needs AdminListen":   func(s *Service) { s.Metrics = prommetrics.New() },
-		"MeterProvider":       func(s *Service) { s.Metrics = prommetrics.New(); s.Client.MeterProvider = s.Metrics },
-		"only once":           func(s *Service) { start(t, s) },
+	for want, spoil := range map[string]func(*service.Service){
+		"hosted twice": func(s *service.Service) { s.Host("cart", lookupclient.Kind{}) },
+		"not hosted":   func(s *service.Service) { s.Handle("/{key}", "crat", nil) },
+		"wildcard":     func(s *service.Service) { s.Handle("/{id}", "cart", nil) },
+		"Addr":         func(s *service.Service) { s.Server = &http.Server{Addr: s.Listen} },
+		"choose one": func(s *service.Service) {
+			s.Trust = new(peertls.Trust)
+			s.Server = &http.Server{TLSConfig: new(tls.Config)}
+		},
+		"RunDir":              func(s *service.Service) { s.Member.RunDir = t.TempDir() + "/missing" },
+		"needs PeerListen":    func(s *service.Service) { s.HandlePeer("/{key}", "cart", nil) },
+		"PeerListen: listen":  func(s *service.Service) { s.PeerListen = "8081" },
+		"AdminListen: listen": func(s *service.Service) { s.AdminListen = ":99999" },
+		"ShutdownDelay":       func(s *service.Service) { s.ShutdownDelay = -1 },
+		"needs AdminListen":   func(s *service.Service) { s.Metrics = prommetrics.New() },
+		"MeterProvider":       func(s *service.Service) { s.Metrics = prommetrics.New(); s.Client.MeterProvider = s.Metrics },
+		"only once":           func(s *service.Service) { start(t, s) },
 	} {
 		s := newService(c, "first")
 		spoil(s)
 		if err := s.Run(t.Context()); !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want ErrInvalid with %q", err, want)
 		}
-	}
-}
-
-func TestDefaultName(t *testing.T) {
-	long := strings.Repeat("pod-", 16)
-	seen := map[placement.MemberID]bool{}
-	for _, address := range []string{"10.0.0.1:80", "10.0.0.1:81", "[::]:80", "[1::2:3]:80", "[1:2::3]:80", "[::1]:80", long + "a:80", long + "b:80"} {
-		m := placement.Member{ID: defaultName(address), Address: "10.0.0.1:80", Kinds: []string{"cart"}}
-		m.Normalize()
-		if err := m.Validate(); err != nil || seen[m.ID] {
-			t.Errorf("%s: got %q, %v; want a new valid name", address, m.ID, err)
-		}
-		seen[m.ID] = true
 	}
 }

@@ -1,4 +1,4 @@
-package service
+package service_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/service"
 )
 
 // hideWriter is middleware whose writer has no Unwrap, as that of a typical access log.
@@ -47,9 +48,11 @@ var slowClients = map[string]func(f *fleet, arrival, path string){
 }
 
 func TestHandlerTimeout_SlowClientBehindMiddleware(t *testing.T) {
-	middleware := map[string]func(*Service){
-		"Handler":   func(s *Service) { s.Handler = func(routes *http.ServeMux) http.Handler { return hideWriter(routes) } },
-		"OnArrival": func(s *Service) { s.OnArrival = hideWriter },
+	middleware := map[string]func(*service.Service){
+		"Handler": func(s *service.Service) {
+			s.Handler = func(routes *http.ServeMux) http.Handler { return hideWriter(routes) }
+		},
+		"OnArrival": func(s *service.Service) { s.OnArrival = hideWriter },
 	}
 	for transfer, stall := range slowClients {
 		for field, wrap := range middleware {
@@ -57,7 +60,7 @@ func TestHandlerTimeout_SlowClientBehindMiddleware(t *testing.T) {
 				t.Run(fmt.Sprint(transfer, "/", field, "/", arrival), func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						f := newFleet(t, true)
-						f.configure = func(s *Service) {
+						f.configure = func(s *service.Service) {
 							wrap(s)
 							s.Handle("/notes/{key}/file", "note", serveEndlessDownload)
 							note := s.Member.Kinds["note"]
@@ -83,7 +86,7 @@ func TestHandlerTimeout_SlowClientBehindMiddleware(t *testing.T) {
 func TestHandlerTimeout_SteadyDownloadBehindMiddleware(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, true)
-		f.configure = func(s *Service) {
+		f.configure = func(s *service.Service) {
 			s.OnArrival = hideWriter
 			s.Host("file", lookupclient.Kind{HandlerTimeout: smallTimeout, StopTimeout: smallStopTimeout})
 			s.Handle("/files/{key}", "file", serveEndlessDownload)
@@ -102,7 +105,7 @@ func TestHandlerTimeout_SteadyDownloadBehindMiddleware(t *testing.T) {
 func TestFirstRequest_WriteTimeoutBehindMiddleware(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, false)
-		f.configure = func(s *Service) { s.OnArrival, s.Server.WriteTimeout = hideWriter, time.Second }
+		f.configure = func(s *service.Service) { s.OnArrival, s.Server.WriteTimeout = hideWriter, time.Second }
 		f.start("w1")
 		f.db.pool.Store(newPool(1, 2*time.Second))
 		if got := f.send(http.MethodGet, f.newPath("notes"), nil); got != "200 0" {

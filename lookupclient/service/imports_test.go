@@ -1,0 +1,19 @@
+package service_test
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func TestImports_NoMetricsLibraryOrServer(t *testing.T) {
+	imports, err := exec.Command("go", "list", "-deps", ".").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, heavy := range []string{"prometheus", "go.opentelemetry.io/otel/sdk", "hashicorp", "\ntesting\n"} {
+		if strings.Contains(string(imports), heavy) {
+			t.Errorf("every service links %q", heavy)
+		}
+	}
+}
