@@ -1,0 +1,4 @@
+// Package health has only tests: those of internal/healthcheck that need a cluster. They are not in
+// that package because `go mod tidy` reads the tests of every package that a program imports, and
+// would add the server's dependencies to the program's go.sum.
+package health
