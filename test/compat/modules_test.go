@@ -1,9 +1,12 @@
 package compat
 
 import (
+	"go/parser"
+	"go/token"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -69,30 +72,73 @@ func TestModules_RequireLastRelease(t *testing.T) {
 	}
 }
 
+// A program may combine a released nested module with a newer berth. Its `go mod tidy` then fails unless
+// berth still has every package that the module or its tests import, even an internal one.
+func TestModules_ReleasedImportsExist(t *testing.T) {
+	_, tree := loadVersions(t)
+	release := tree.previous
+	git := func(args ...string) []byte {
+		return output(t, exec.Command("git", append([]string{"-C", repository}, args...)...))
+	}
+	checked := 0
+	for _, dir := range nestedModules(t) {
+		for file := range strings.FieldsSeq(string(git("ls-tree", "-r", "--name-only", release.commit, dir))) {
+			if filepath.Ext(file) != ".go" {
+				continue
+			}
+			source := git("show", release.commit+":"+file)
+			parsed, err := parser.ParseFile(token.NewFileSet(), file, source, parser.ImportsOnly)
+			must(t, err)
+			for _, spec := range parsed.Imports {
+				name, isOurs := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), module+"/")
+				isInNestedModule := strings.HasPrefix(name+"/", dir+"/")
+				if !isOurs || isInNestedModule {
+					continue
+				}
+				checked++
+				if files, _ := filepath.Glob(filepath.Join(repository, name, "*.go")); len(files) == 0 {
+					t.Errorf("%s of %s imports %s, which no longer exists", file, release.name, name)
+				}
+			}
+		}
+	}
+	if checked == 0 {
+		t.Errorf("found no import of berth in the nested modules of %s", release.name)
+	}
+}
+
 const memberlistProgram = `package main
 
 import (
 	_ "github.com/hashicorp/memberlist"
 	_ "github.com/berth/berth/lookupclient"
+	_ "github.com/berth/berth/lookupclient/fence"
+	_ "github.com/berth/berth/lookupclient/grpcroute"
+	_ "github.com/berth/berth/lookupclient/httproute"
+	_ "github.com/berth/berth/lookupclient/service"
+	_ "github.com/berth/berth/lookupclient/sqlstate"
 )
 
 func main() {}
 `
 
+// serverSum matches the module and version of Raft or Bolt in a go.sum.
+var serverSum = regexp.MustCompile(`(?m)^\S*(raft|bolt)\S* \S+`)
+
 // memberlist and hashicorp/raft both depend on go-metrics, whose versions have different packages.
-// docs/install.md gives these commands.
+// So a client program must not get the server's modules, not even through berth's tests.
 func TestModules_BuildWithMemberlist(t *testing.T) {
-	for version, tidy := range map[string][]string{
-		"v0.5.3": {"mod", "tidy"},
-		"v0.7.0": {"mod", "tidy", "-e"},
-	} {
+	for _, version := range []string{"v0.5.3", "v0.7.0"} {
 		t.Run(version, func(t *testing.T) {
 			dir := t.TempDir()
 			must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(memberlistProgram), 0o600))
 			goTool(t, dir, "mod", "init", "example.com/program")
 			goTool(t, dir, "mod", "edit", "-require", module+"@v0.0.0", "-replace", module+"="+abs(t, repository))
 			goTool(t, dir, "get", "github.com/hashicorp/memberlist@"+version, ".")
-			goTool(t, dir, tidy...)
+			goTool(t, dir, "mod", "tidy")
+			if lines := serverSum.FindAll(read(t, filepath.Join(dir, "go.sum")), -1); len(lines) > 0 {
+				t.Errorf("go.sum has modules of the server: %s", lines)
+			}
 			goTool(t, dir, "build", "-o", os.DevNull, ".")
 		})
 	}

@@ -19,7 +19,11 @@ var movedPackages = strings.NewReplacer(`"`+module+`/internal/relay"`, `relay "`
 // checkRouters runs the release's own external tests of the routers against the tree. The tree's
 // copies of those tests may have been edited to accept a change.
 func checkRouters(t *testing.T, release, tree *version) {
-	packages := []string{"./lookupclient/httproute/", "./lookupclient/grpcroute/"}
+	packages := []string{
+		"./lookupclient/httproute/", "./lookupclient/grpcroute/",
+		// Releases after 0.9.0 have most of those tests here.
+		"./lookupclient/internal/integration/httproute/", "./lookupclient/internal/integration/grpcroute/",
+	}
 	git := func(args ...string) []byte {
 		return output(t, exec.Command("git", append([]string{"-C", repository}, args...)...))
 	}
