@@ -1,0 +1,43 @@
+# Benchmarks.
+
+.PHONY: bench bench-agent bench-app bench-alarms bench10m churn peers bench-incidents growth
+
+bench: ## Benchmarks: run all benchmarks
+	$(GO) test -run '^$$' -bench . -timeout 60m ./...
+
+bench-agent: ## Benchmarks: compare berth agent with its last release, Go's reverse proxy and nginx, and measure 5,000 idle WebSockets: about four minutes, Linux
+	@$(INSTALL) nginx
+	$(GO) test -tags system -run '^$$' -bench Agent_Requests -benchtime 9x ./test/agent
+	$(GO) test -tags system -run '^$$' -bench Agent_IdleSockets -benchtime 1x ./test/agent
+
+bench-app: databases ## Benchmarks: compare an application on berth with stateless services and 0.7.0, also through deployments and overload: about 35 minutes, root, Linux
+	$(GO) -C $(DRIVERS) test -run '^$$' -bench App -benchtime 9x -timeout 1h ./bench
+	$(GO) -C $(DRIVERS) test -run '^$$' -bench Events -benchtime 1x -timeout 1h ./bench
+
+bench-alarms: ## Benchmarks: measure how late alarms are, 100,000 that are due together, and a million that wait: about 90 seconds
+	$(GO) test -p 1 -run '^$$' -bench Alarms_ ./raftnode ./raftnode/internal/leader/alarms
+
+bench10m: ## Benchmarks: compare the index with Go maps at ten million identities: about 15 minutes, 12 GB
+	$(GO) test ./snapshot -run '^$$' -bench 'Lookup|Update|Stall' -benchtime 100x -timeout 60m -identities 10000000
+	$(GO) test ./snapshot -run '^$$' -bench 'Memory|Build|Encode|Decode' -benchtime 3x -timeout 60m -identities 10000000
+	$(GO) test ./fsm -run '^$$' -bench 'Apply' -benchtime 300x -cpu 1 -timeout 60m -identities 10000000
+
+churn: ## Benchmarks: measure memory use over 100 million updates of a million identities: a few minutes
+	$(GO) test ./snapshot -run '^$$' -bench Churn -benchtime 1x -timeout 60m -churn 100000000
+
+peers: build ## Benchmarks: benchmark berth, its last release (or the commit EARLIER), etcd, ZooKeeper and Redis: about 50 minutes; root on Debian the first time; ARGS passes flags
+	@$(INSTALL) peers
+	$(GO) -C test/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
+	$(GO) build -o bin/peers-member test/peers/member/main.go
+	$(SCRIPTS)/build-earlier bin/earlier $(EARLIER)
+	$(GO) -C test/peers build -o $(CURDIR)/bin/peers .
+	bin/peers -built $(CURDIR)/bin -earlier $(CURDIR)/bin/earlier/berth $(ARGS)
+
+bench-incidents: build ## Benchmarks: measure an application's requests during deployments, crashes and outages: about six minutes, 6 GiB, Linux
+	$(GO) -C test/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
+	$(GO) -C test/peers run . -built $(CURDIR)/bin -incidents
+	$(GO) -C test/peers run . -built $(CURDIR)/bin -frozen -rounds 10
+
+growth: build ## Benchmarks: measure berth with up to 10 million identities and 1,000 members, and under overload: about seven minutes, 8 GiB
+	$(GO) -C test/peers run . -built $(CURDIR)/bin -growth 10000000
+	$(GO) -C test/peers run . -built $(CURDIR)/bin -overload

@@ -1,0 +1,46 @@
+# Linters, generators and the tools that they need.
+
+.PHONY: lint lintjs jstools lintpy pytools lintsh shellcheck gen gencheck
+
+COUNTER := examples/counter
+
+lint: $(CACHE)/staticcheck lintjs lintpy lintsh ## Daily: run gofmt, vet, staticcheck and go mod tidy on all modules, lint the JavaScript, Python and shell scripts, and build for macOS and Windows
+	@$(SCRIPTS)/lint-go
+
+JS := .ci/js
+
+lintjs: jstools # the part of lint that checks JavaScript: eslint, and tsc on its JSDoc types
+	$(JS)/node_modules/.bin/eslint --config $(JS)/eslint.config.js --max-warnings 0 $$(git ls-files '*.js' '*.mjs')
+	@set -ex; for project in $(JS)/tsconfig*.json; do $(JS)/node_modules/.bin/tsc --project $$project; done
+
+jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) test test/agent/yjs $(SERVICES) $(NODE) $(ROOMS))
+
+%/node_modules/.package-lock.json: %/package-lock.json
+	@command -v npm >/dev/null || { echo "the JavaScript linters and tests need Node.js 20 or later, with npm"; exit 1; }
+	cd $* && npm ci --ignore-scripts --no-audit --no-fund
+
+lintpy: pytools # the part of lint that checks Python: ruff, and mypy in strict mode
+	cd $(COUNTER) && ruff check --no-cache . && ruff format --no-cache --check .
+	cd $(COUNTER) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy .
+	cd $(SERVICES) && ruff check --no-cache . && ruff format --no-cache --check .
+	cd $(SERVICES) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy */*.py
+	cmp lookupclient/fence/fence.lua $(COUNTER)/fence.lua
+
+pytools:
+	@$(INSTALL) python
+
+lintsh: shellcheck # the part of lint that checks shell scripts
+	shellcheck $$(git grep -lE '^#!(/bin/|/usr/bin/env )(ba)?sh' -- .ci deploy)
+
+shellcheck:
+	@$(INSTALL) shellcheck
+
+$(CACHE)/staticcheck: .ci/tools/go.mod .ci/tools/go.sum
+	$(GO) -C .ci/tools build -o ../cache/staticcheck honnef.co/go/tools/cmd/staticcheck
+
+gen: ## Daily: regenerate the protobuf code with the pinned tools, and the manual's reference pages
+	$(GO) -C .ci/tools run ./protogen
+	$(GO) run ./cmd/internal/refgen
+
+gencheck: ## Tests: check that the generated code and pages are up to date
+	@$(SCRIPTS)/unchanged $(MAKE) --no-print-directory gen

@@ -1,0 +1,32 @@
+# The runs with the race detector.
+
+.PHONY: race race-full race-build
+
+# PARTS=n divides the tests that start clusters into n parts, and the commit chooses one.
+PARTS ?= 1
+
+# The race run skips test/architecture and the pure core, which starts no goroutines (that suite checks that).
+ALONE := $(addprefix github.com/berth/berth/,test/architecture fsm placement raftnode/lease snapshot)
+RACED  = $(filter-out $(ALONE),$(ALL))
+
+# The short run also skips each package in which neither the code nor a test starts a goroutine, a timer's
+# function or a server. Tests in other packages still run its code under the detector.
+STARTS     := ^\s*go [a-zA-Z]|\.Go\(|AfterFunc\(|NewServer\(|(node|lookup)test\.
+CONCURRENT  = $(patsubst %/,github.com/berth/berth/%,$(dir $(shell git grep --untracked -lE '$(STARTS)' -- '*.go')))
+race race-build: RACED = $(filter $(CONCURRENT),$(filter-out $(ALONE),$(ALL)))
+
+# The tests that start whole clusters take most of the race run, and most races show in many of them.
+CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient/internal/integration raftnode raftnode/internal/api raftnode/internal/httpapi raftnode/internal/consensus/rafttransport raftnode/internal/consensus/raftgroup \
+	raftnode/raftnodetest lookupclient/lookuptest lookupclient/contract jepsen-lite/runner jepsen-lite/sim)
+
+race: RACE := -short -timeout 20m
+race-full: RACE := -timeout 2h
+race-full: export TEST_LONG := 1
+race: ## Daily: run the short tests with the race detector; PARTS=n runs one in n of those that start clusters
+race-full: ## Tests: run all tests of `make test-long` with the race detector
+race race-full:
+	@echo "go test -race $(RACE)"
+	@$(SCRIPTS)/race $(ATONCE) $(RACE) -skip '$(call tests,$(CLUSTER_TESTS),(NR + $(TEST_SEED)) % $(PARTS) != 0)' $(RACED)
+
+race-build: # compile what race needs, and run nothing
+	@$(GO) list -race -test -export $(RACED) >/dev/null
