@@ -225,7 +225,8 @@ func (m *Machine) applyCommand(c *command) (Result, error) {
 	r, err := m.execute(c)
 	// Retain the result of a retry even if it changed nothing. The client acts on this result, so
 	// an earlier attempt that is still in flight must have no effect when it arrives.
-	if err == nil && (r.Verdict == placement.Done || m.retainResult || c.again && r.Verdict != placement.Denied) {
+	isRetry := c.again && r.Verdict != placement.Denied
+	if err == nil && (r.Verdict == placement.Done || m.retainResult || isRetry) {
 		m.edit.Remember(snapshot.Result{
 			Request: c.request, Body: hash, Index: r.Index, Verdict: r.Verdict, Entry: r.Entry, Incarnation: r.Incarnation,
 			Session: r.Session, Token: r.Token, Queued: r.Queued, Scope: m.caller.scope,

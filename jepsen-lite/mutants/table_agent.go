@@ -8,7 +8,11 @@ func agentMutants() []Mutant {
 		{
 			Name: "agent-serves-any-key", About: "an agent passes a request to its service without owning the key (A1)",
 			Package: agent, Test: "TestRun_OnlyTheOwnerServes", Gap: "the scenarios' clients call a gateway, which has no service",
-			patches: []patch{{agent + "/frontend.go", "f.backend.Load().keyed.ServeHTTP(w, req)", "f.backend.Load().proxy.serve(w, req, nil, func(*http.Response) error { return nil })"}},
+			patches: []patch{{
+				agent + "/frontend.go",
+				"f.backend.Load().keyed.ServeHTTP(w, req)",
+				"f.backend.Load().proxy.serve(w, req, nil, func(*http.Response) error { return nil })",
+			}},
 		},
 		{
 			Name: "service-outlives-lease", About: "an agent kills its service some seconds after it has lost its lease (A2)",

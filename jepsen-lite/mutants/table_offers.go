@@ -10,7 +10,11 @@ func offerMutants() []Mutant {
 		{
 			Name: "place-overtakes-offer", About: "a Place does not wait for the offer of its identity (O1)", Checkers: wrongResult,
 			Package: offers, Test: "TestPlace_WaitsForOffer", Gap: overtaken,
-			patches: []patch{{tracker, "			o.waiters = append(o.waiters, it)\n			it.wait()\n", "			ready = append(ready, i)\n"}},
+			patches: []patch{{
+				tracker,
+				"			o.waiters = append(o.waiters, it)\n			it.wait()\n",
+				"			ready = append(ready, i)\n",
+			}},
 		},
 		{
 			Name: "offer-overtakes-place", About: "an offer starts while a Place is in flight (O1)", Checkers: wrongResult,
@@ -20,7 +24,11 @@ func offerMutants() []Mutant {
 		{
 			Name: "offer-after-unknown", About: "an offer starts after a Place whose outcome is unknown (O1)", Checkers: wrongResult,
 			Package: offers, Test: "TestPlace_UnknownOutcome", Gap: overtaken,
-			patches: []patch{{tracker, "	if unknown := asUnknown(err); unknown != nil {\n", "	if unknown := asUnknown(nil); unknown != nil {\n"}},
+			patches: []patch{{
+				tracker,
+				"	if unknown := asUnknown(err); unknown != nil {\n",
+				"	if unknown := asUnknown(nil); unknown != nil {\n",
+			}},
 		},
 		{
 			Name: "offer-outlives-tenure", About: "an offer can be committed in the server's next tenure (O2)", Checkers: wrongResult,
@@ -38,17 +46,23 @@ func offerMutants() []Mutant {
 			patches: []patch{{tenureLog, "base + placement.Epoch(newest.commands), ", "base, "}},
 		},
 		{
-			Name: "start-overtakes-offer", About: "a Place of the leader's own does not wait for the offer of its identity (O1)", Checkers: wrongResult,
-			Package: offers, Test: "TestPropose_Place", Gap: "the leader places only kept and moving identities, which get no offers",
+			Name:     "start-overtakes-offer",
+			About:    "a Place of the leader's own does not wait for the offer of its identity (O1)",
+			Checkers: wrongResult,
+			Package:  offers, Test: "TestPropose_Place", Gap: "the leader places only kept and moving identities, which get no offers",
 			patches: []patch{{propose, "	case *fsm.Place:\n		return c.Identity, true\n", ""}},
 		},
 		{
-			Name: "offer-survives-eviction", About: "a remove, block or move leaves the offer of its identity open (O4)", Checkers: []string{"evictions"},
-			patches: []patch{{"raftnode/internal/api/serving/leader.go", "offer.Subject(c.Body); ok { // O4", "offer.Subject(nil); ok {"}},
+			Name:     "offer-survives-eviction",
+			About:    "a remove, block or move leaves the offer of its identity open (O4)",
+			Checkers: []string{"evictions"},
+			patches:  []patch{{"raftnode/internal/api/serving/leader.go", "offer.Subject(c.Body); ok { // O4", "offer.Subject(nil); ok {"}},
 		},
 		{
-			Name: "offer-not-checked", About: "an offer is accepted although its owner is no longer eligible (O3)", Checkers: []string{"draining", "blocks"},
-			Package: "fsm", Test: "TestOffer_Outdated", Gap: "the member has to drain or be blocked between an offer and its commit",
+			Name:     "offer-not-checked",
+			About:    "an offer is accepted although its owner is no longer eligible (O3)",
+			Checkers: []string{"draining", "blocks"},
+			Package:  "fsm", Test: "TestOffer_Outdated", Gap: "the member has to drain or be blocked between an offer and its commit",
 			patches: []patch{{"fsm/offer.go", " || !m.isEligible(owner, c.Identity) { // O3\n", " {\n"}},
 		},
 	}
