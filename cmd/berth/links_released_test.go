@@ -48,8 +48,8 @@ func releasedLinks(t *testing.T, commit string) map[string]string {
 	links := map[string]string{}
 	for match := range strings.Lines(string(matches)) {
 		source, line, _ := strings.Cut(strings.TrimPrefix(match, commit+":"), "\x00")
-		// The reader of a Go comment has the manual of the same commit beside it.
-		if strings.HasPrefix(strings.TrimSpace(line), "//") {
+		// The reader of a comment has the manual of the same commit beside it.
+		if text := strings.TrimSpace(line); strings.HasPrefix(text, "//") || strings.HasPrefix(text, "# ") {
 			continue
 		}
 		for _, link := range pageReference.FindAllString(line, -1) {
