@@ -44,48 +44,19 @@
 //
 // # Packages
 //
-// This package wires the following ones together and shuts them down in order. docs/internals/architecture.md
-// has an overview, and docs/internals/raft.md explains how hashicorp/raft is hosted.
+// This package wires the following layers together and shuts them down in order. Each imports only
+// those below it. docs/internals/raft.md explains how hashicorp/raft is hosted.
 //
-//	lease                   the lease protocol, as pure functions
-//	raftnodetest            an in-memory network and disks, for tests in virtual time
-//	internal/storage        the data directory
-//	internal/connlimit      the limit on client connections
-//	internal/port           the Raft port and its handshake
-//	internal/bootstrap      discovery, forming or joining a cluster, registration
-//	internal/raftgroup      the Raft group: proposals and tenures (periods of leadership)
-//	internal/rafttransport  the transport of Raft's messages
-//	internal/membership     adding, promoting and removing servers; leadership transfer
-//	internal/peer           gRPC between servers
-//	internal/read           linearizable reads: ReadIndex and read leases
-//	internal/termprobe      confirming the leader for lookups, without a write
-//	internal/events         an in-memory buffer of recent events
-//	internal/leader         the leader's work: member leases, activations, the barrier
-//	internal/api            the gRPC API
-//	internal/apimsg         the API's messages and errors, and their size limits
-//	internal/serving        what the API's handlers share: views, the leader, time budgets
-//	internal/requestlimit   size checks before decoding, request memory
-//	internal/forward        running a call on the leader
-//	internal/leaderwait     the queue of calls that wait for a leader
-//	internal/stoplog        how placements ended, on disk
-//	internal/waitgraph      cycles among the calls that members report
-//	internal/admission      fair shares of the leader, the placement quota
-//	internal/memberstream   a member's stream, its reports and its relay
-//	internal/pipeline       many calls on one stream
-//	internal/watch          event streams
-//	internal/httpapi        the JSON API
-//	internal/gateway        generated from berth.proto
-//	internal/peerv1         generated from peer.proto
-//	internal/access         the caller of each call, the role that it needs, the audit log
-//	internal/failover       replacing a leader that has failed or is slow
-//	internal/levels         the feature levels that the servers support
-//	internal/rebalance      which identities the leader moves, and when
-//	internal/diagnosis      the warnings in the status, and their metrics
-//	internal/console        the web console
-//	internal/kindload       counts by kind, for the console and the metrics
-//	internal/worker         reused goroutines for the path of each commit
-//	internal/grouptest      clusters of Raft groups, for tests
-//	internal/nodetest       helpers for tests of whole servers
+//	internal/httpapi    the JSON API and the web console
+//	internal/api        the gRPC API
+//	internal/peers      what servers ask of each other: joining, membership, reads
+//	internal/leader     the leader's work: member leases, activations, rebalancing
+//	internal/consensus  the Raft group, its transport and its data directory
+//	internal/port       the Raft port and its handshake
+//	internal/worker     reused goroutines for the path of each commit
+//	lease               the lease protocol, as pure functions
+//
+// Tests use raftnodetest, an in-memory network with disks, and internal/nodetest.
 //
 // # Goroutines
 //

@@ -8,6 +8,9 @@
 //	status := l.Run("status")
 //
 // Its methods fail the test instead of returning errors, so call them on the test's goroutine.
+//
+// It cannot move to internal/testing: the tests of the released protoactor-go adapter import it, so
+// `go mod tidy` needs this path in a program that upgrades only berth.
 package proctest
 
 import (

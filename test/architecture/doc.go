@@ -8,7 +8,7 @@
 //	snapshot               the published view, its editor and its file format     pure
 //	fsm                    the replicated state machine                           pure
 //	raftnode/lease         lease arithmetic                                       pure
-//	raftnode/internal/…    storage, transport, Raft, the leader's tasks, the API
+//	raftnode/internal/…    consensus, leader, peers, api, httpapi
 //	raftnode               one server
 //	lookupclient           one client or member; independent of raftnode
 //	cmd/…                  the command line

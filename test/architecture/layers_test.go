@@ -11,14 +11,19 @@ import (
 var layers = []string{
 	"placement", "snapshot", "fsm", "raftnode/lease",
 	"lookupclient/apiv1", "internal", "placement/placementtest",
-	"raftnode/internal", "raftnode", "lookupclient/internal", "lookupclient",
+	"raftnode/internal/worker", "raftnode/internal/port", "raftnode/internal/consensus", "raftnode/internal/leader",
+	"raftnode/internal/peers", "raftnode/internal/api", "raftnode/internal/httpapi", "raftnode",
+	"lookupclient/internal", "lookupclient",
 	"raftnode/raftnodetest", "raftnode/internal/consensus/grouptest", "raftnode/internal/nodetest", "lookupclient/lookuptest",
 	"lookupclient/service/servicetest",
 	"internal/proctest", "jepsen-lite", "cmd", "test",
 }
 
 // serverLayers must not be linked into an application.
-var serverLayers = []string{"snapshot", "fsm", "raftnode/internal", "raftnode"}
+var serverLayers = append(
+	[]string{"snapshot", "fsm"},
+	layers[slices.Index(layers, "raftnode/internal/worker"):slices.Index(layers, "raftnode")+1]...,
+)
 
 // forbidden lists the lower layers that a layer must not import.
 var forbidden = map[string][]string{
@@ -46,7 +51,8 @@ func mayImport(importer, imported string) bool {
 
 func TestImportDirections(t *testing.T) {
 	for _, p := range packages(t) {
-		if layerOf(p.name()) == "" {
+		isUngrouped := layerOf(p.name()) == "raftnode" && strings.HasPrefix(p.name(), "raftnode/internal/")
+		if layerOf(p.name()) == "" || isUngrouped {
 			t.Errorf("%s belongs to no layer", p.name())
 		}
 		for _, path := range p.Imports {
@@ -63,6 +69,12 @@ func TestImportDirectionsCanFail(t *testing.T) {
 		"lookupclient/httproute": "raftnode",
 		"raftnode/internal/api":  "lookupclient",
 		"raftnode":               "raftnode/raftnodetest",
+		"lookupclient":           "raftnode/internal/consensus/storage",
+
+		"raftnode/internal/consensus/raftgroup": "raftnode/internal/leader",
+		"raftnode/internal/leader/offer":        "raftnode/internal/peers/read",
+		"raftnode/internal/peers/peer":          "raftnode/internal/api/apimsg",
+		"raftnode/internal/api/watch":           "raftnode/internal/httpapi",
 	} {
 		if mayImport(importer, imported) {
 			t.Errorf("mayImport(%q, %q) = true, want false", importer, imported)

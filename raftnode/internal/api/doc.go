@@ -10,6 +10,12 @@
 // Every placement takes the path of [placeRun], whether it comes alone, in a BatchPlace call or on a
 // pipeline.
 //
+// # Subpackages
+//
+// A call passes connlimit, requestlimit, access, forward and admission. The streams are in
+// memberstream, pipeline and watch. Handlers share serving and apimsg. Packages diagnosis, kindload,
+// stoplog and waitgraph keep what the status and the explanations report.
+//
 // # Goroutines
 //
 // A snapshot export has one goroutine that encodes the view, until the reader has finished or the

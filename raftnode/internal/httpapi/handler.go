@@ -3,7 +3,7 @@
 //
 // On top of the gateway it limits the size of bodies, rejects unknown query parameters, accepts
 // enums and durations as people type them, and supports keys that end in a slash. docs/api.md
-// describes the API.
+// describes the API. Package gateway is generated from berth.proto, and package console is the web console.
 package httpapi
 
 import (

@@ -69,7 +69,7 @@
 //
 // Besides those of hashicorp/raft and the transport, a Group runs two batch workers, the leadership
 // monitor, a snapshot trigger, a notifier for event readers, the term feed, the failure detector
-// with its test, a disk monitor for each tenure, and one goroutine for each leadership transfer in progress.
+// with its check, a disk monitor for each tenure, and one goroutine for each leadership transfer in progress.
 // Goroutines started by [Config.OnTenure] belong to its owner.
 //
 // # Lock order
