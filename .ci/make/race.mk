@@ -16,17 +16,25 @@ CONCURRENT  = $(patsubst %/,github.com/berth/berth/%,$(dir $(shell git gr
 race race-build: RACED = $(filter $(CONCURRENT),$(filter-out $(ALONE),$(ALL)))
 
 # The tests that start whole clusters take most of the race run, and most races show in many of them.
-CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient/internal/integration raftnode raftnode/internal/api raftnode/internal/httpapi raftnode/internal/consensus/rafttransport raftnode/internal/consensus/raftgroup \
-	raftnode/raftnodetest lookupclient/lookuptest lookupclient/contract jepsen-lite/runner jepsen-lite/sim)
+CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient/internal/integration lookupclient/lookuptest lookupclient/contract \
+	raftnode raftnode/raftnodetest raftnode/internal/api raftnode/internal/httpapi \
+	raftnode/internal/consensus/rafttransport raftnode/internal/consensus/raftgroup jepsen-lite/runner jepsen-lite/sim)
+
+SHARED_INDEX := TestView_ReadWhileItIsEdited
 
 race: RACE := -short -timeout 20m
+race: SLOW_PART = $(if $(SLOW),$(shell $(SCRIPTS)/slow-tests $(SLOW) $(TEST_SEED) $(RACED)))
 race-full: RACE := -timeout 2h
 race-full: export TEST_LONG := 1
-race: ## Daily: run the short tests with the race detector; PARTS=n runs one in n of those that start clusters
+race: ## Daily: run the short tests with the race detector; PARTS=n runs one in n of those that start clusters; SLOW=n adds one in n of the slow ones
 race-full: ## Tests: run all tests of `make test-long` with the race detector
 race race-full:
 	@echo "go test -race $(RACE)"
 	@$(SCRIPTS)/race $(ATONCE) $(RACE) -skip '$(call tests,$(CLUSTER_TESTS),(NR + $(TEST_SEED)) % $(PARTS) != 0)' $(RACED)
+	$(if $(SLOW_PART),$(SCRIPTS)/race $(ATONCE) -timeout 1h $(SLOW_PART))
+	@# The one test of the pure core in which readers and the writer share the index.
+	@grep -q '^func $(SHARED_INDEX)(' snapshot/*_test.go || { echo "$(SHARED_INDEX) is missing from ./snapshot"; exit 1; }
+	@$(GO) test -count=1 -race -vet=off -run '^$(SHARED_INDEX)$$' ./snapshot
 
 race-build: # compile what race needs, and run nothing
 	@$(GO) list -race -test -export $(RACED) >/dev/null
