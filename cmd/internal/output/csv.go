@@ -63,10 +63,8 @@ func (r *Records) IdentityRow(kind, key string, cells ...any) {
 
 // quotedRow adds a row that stays one cell in a spreadsheet that splits only at semicolons. LibreOffice
 // honors an opening quote only if the closing one is followed by its separator, or ends the line.
+// It takes an empty last cell for an escaped quote, but any filler would change the value for programs.
 func (r *Records) quotedRow(record []string) {
-	if last := len(record) - 1; record[last] == "" {
-		record[last] = " " // it would take "" for an escaped quote
-	}
 	for i := range record {
 		record[i] = quote(record[i])
 	}

@@ -29,7 +29,7 @@ func TestCSV_FormulasStayText(t *testing.T) {
 		{"=1", []any{"web-1", ""}, `cart/=1,web-1,`},
 		// If a spreadsheet splits at semicolons, only a quote at the end of the line closes the first.
 		{"a;=1;b", []any{"=1", "", 7}, `"cart/a;=1;b","'=1","","7"`},
-		{`a;" =1`, []any{"web-1", ""}, `"cart/a;"" =1","web-1"," "`},
+		{`a;" =1`, []any{"web-1", ""}, `"cart/a;"" =1","web-1",""`},
 	} {
 		if got := csvText(t, func(r *output.Records) { r.IdentityRow("cart", tt.key, tt.cells...) }); got != tt.want+"\n" {
 			t.Errorf("got %q, want %q", got, tt.want)
