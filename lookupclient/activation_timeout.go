@@ -132,10 +132,12 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 		t.schedule(routing.StreamGrace)
 	case t.stage == stageCanceled:
 		t.stage = stageCut
-		go t.transfer.Cut(returnTime)
+		go t.transfer.Cut()
 		t.schedule(returnTime)
 	case t.stage == stageCut && t.transfer.IsFlowing(returnTime) && !a.hasQueuedRequests():
 		t.schedule(routing.StreamGrace) // a crash could lose data, and would help no other request
+	case t.stage == stageCut && t.transfer.ForceCut():
+		t.schedule(returnTime)
 	default:
 		t.stopped = true
 		a.stopAsCrash(cause)

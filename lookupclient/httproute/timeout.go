@@ -30,13 +30,8 @@ func (x *exchange) MayContinue() bool {
 }
 
 // Cut implements [route.Transfer]. A handler that has not begun its response can still send one.
-func (x *exchange) Cut(period time.Duration) {
+func (x *exchange) Cut() {
 	x.mu.Lock()
-	// A download in a turn gets no more time, because it would crash its activation if a request waited.
-	isDownload := x.streamDone == nil && !x.events
-	if takesTurn := x.response.pace != nil; isDownload && !takesTurn {
-		x.writeTime = period / 2 // after a write has failed, the handler has the other half to return
-	}
 	upgraded := x.upgraded
 	x.mu.Unlock()
 	if upgraded != nil {
@@ -44,6 +39,19 @@ func (x *exchange) Cut(period time.Duration) {
 		_ = upgraded.Close()
 	}
 	x.interrupt(lookupclient.ErrHandlerTimeout)
+}
+
+// ForceCut implements [route.Transfer].
+func (x *exchange) ForceCut() bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	isBlocked := x.writing > 0 && x.isHidden
+	if !isBlocked || x.isForced || !route.HasServerWriter(x.in.Context()) {
+		return false
+	}
+	x.isForced = true
+	x.limitWrite()
+	return true
 }
 
 // IsFlowing implements [route.Transfer].

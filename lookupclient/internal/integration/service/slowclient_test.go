@@ -10,6 +10,7 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/service"
+	"github.com/berth/berth/placement"
 )
 
 // hideWriter is middleware whose writer has no Unwrap, as that of a typical access log.
@@ -84,22 +85,48 @@ func TestHandlerTimeout_SlowClientBehindMiddleware(t *testing.T) {
 
 // A client that reads more slowly than the handler writes still gets the whole download.
 func TestHandlerTimeout_SteadyDownloadBehindMiddleware(t *testing.T) {
+	// In a turn, the router collects 16 MiB for each write.
+	for isSerial, writeBytes := range map[bool]int64{false: 1 << 20, true: 16 << 20} {
+		t.Run(fmt.Sprint("serial=", isSerial), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := startFileService(t, lookupclient.Kind{HandlerTimeout: smallTimeout, StopTimeout: smallStopTimeout, Serial: isSerial})
+				readSteadily(t, f, writeBytes, func() {})
+			})
+		})
+	}
+}
+
+func TestStop_SteadyDownloadBehindMiddleware(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, true)
-		f.configure = func(s *service.Service) {
-			s.OnArrival = hideWriter
-			s.Host("file", lookupclient.Kind{HandlerTimeout: smallTimeout, StopTimeout: smallStopTimeout})
-			s.Handle("/files/{key}", "file", serveEndlessDownload)
-		}
-		f.start("w1")
-		resp := must(f.users.Get("http://w1:80/files/1"))
-		defer resp.Body.Close()
-		for begin := time.Now(); time.Since(begin) < incidentLength; time.Sleep(500 * time.Millisecond) {
-			if _, err := io.CopyN(io.Discard, resp.Body, 1<<20); err != nil {
-				t.Fatalf("got %v after %v, want the download to continue", err, time.Since(begin))
-			}
-		}
+		f := startFileService(t, lookupclient.Kind{StopTimeout: smallStopTimeout})
+		client := f.cluster.Client()
+		readSteadily(t, f, 1<<20, func() {
+			f.tasks.Go(func() { _ = client.Remove(t.Context(), placement.Identity{Kind: "file", Key: "1"}, 0, nil) })
+		})
 	})
+}
+
+func startFileService(t *testing.T, kind lookupclient.Kind) *fleet {
+	f := newFleet(t, true)
+	f.configure = func(s *service.Service) {
+		s.OnArrival = hideWriter
+		s.Host("file", kind)
+		s.Handle("/files/{key}", "file", serveEndlessDownload)
+	}
+	f.start("w1")
+	return f
+}
+
+// readSteadily fails the test if a download ends early. Each of the handler's writes blocks for 1.5s.
+func readSteadily(t *testing.T, f *fleet, writeBytes int64, onResponse func()) {
+	resp := must(f.users.Get("http://w1:80/files/1"))
+	defer resp.Body.Close()
+	onResponse()
+	for begin := time.Now(); time.Since(begin) < smallTimeout+4*smallStopTimeout; time.Sleep(1500 * time.Millisecond) {
+		if _, err := io.CopyN(io.Discard, resp.Body, writeBytes); err != nil {
+			t.Fatalf("got %v after %v, want the download to continue", err, time.Since(begin))
+		}
+	}
 }
 
 func TestFirstRequest_WriteTimeoutBehindMiddleware(t *testing.T) {
