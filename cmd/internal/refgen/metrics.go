@@ -143,16 +143,30 @@ func constantsOf(f *ast.File) map[string]ast.Expr {
 	return constants
 }
 
-// stringsIn returns the string literals in a node, including those of the constants that it uses.
+// stringsIn returns the constant strings in a node.
 func stringsIn(node ast.Node, constants map[string]ast.Expr) (list []string) {
-	for n := range ast.Preorder(node) {
-		if name, ok := n.(*ast.Ident); ok {
-			n = constants[name.Name]
-		}
-		if literal, ok := n.(*ast.BasicLit); ok && literal.Kind == token.STRING {
-			s, _ := strconv.Unquote(literal.Value) // the parser has checked it
+	ast.Inspect(node, func(n ast.Node) bool {
+		s, isConstant := constantString(n, constants)
+		if isConstant {
 			list = append(list, s)
 		}
-	}
+		return !isConstant
+	})
 	return list
+}
+
+// constantString returns the value of a string literal, of a named constant, or of a sum of those.
+func constantString(node ast.Node, constants map[string]ast.Expr) (_ string, ok bool) {
+	switch n := node.(type) {
+	case *ast.BasicLit:
+		s, err := strconv.Unquote(n.Value)
+		return s, err == nil && n.Kind == token.STRING
+	case *ast.Ident:
+		return constantString(constants[n.Name], constants)
+	case *ast.BinaryExpr:
+		left, hasLeft := constantString(n.X, constants)
+		right, hasRight := constantString(n.Y, constants)
+		return left + right, n.Op == token.ADD && hasLeft && hasRight
+	}
+	return "", false
 }
