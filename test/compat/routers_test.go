@@ -21,7 +21,7 @@ var movedPackages = strings.NewReplacer(`"`+module+`/internal/relay"`, `relay "`
 func checkRouters(t *testing.T, release, tree *version) {
 	packages := []string{
 		"./lookupclient/httproute/", "./lookupclient/grpcroute/",
-		// Releases after 0.9.0 have most of those tests here.
+		// Since 0.10.0, most of those tests are here.
 		"./lookupclient/internal/integration/httproute/", "./lookupclient/internal/integration/grpcroute/",
 	}
 	git := func(args ...string) []byte {
