@@ -15,10 +15,10 @@ test-deploy: ## Tests: test the installations and the Helm chart: over ten minut
 $(CACHE)/vm/disk.img: deploy/tools/deploytest/testdata/vm/build
 	$< $(@D)
 
-# The checks mostly wait, so many run at the same time.
+# The checks mostly wait, so many run at the same time. A first run also builds every release, hence the timeout.
 compat: ## Releases: check that the tree is compatible with every release: see test/compat/doc.go
 	@$(INSTALL) helm
-	$(GO) -C test/compat test -count=1 -timeout 30m -parallel 10 .
+	$(GO) -C test/compat test -count=1 -timeout 2h -parallel 10 .
 
 modules: ## Releases: make the nested modules that users import require the last commit of berth
 	@$(SCRIPTS)/modules

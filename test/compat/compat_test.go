@@ -46,8 +46,24 @@ var slowChecks = []string{
 
 func isLong() bool { return os.Getenv("TEST_LONG") != "" }
 
+// selectChecks returns the names of the checks that compare a release with the tree.
+func selectChecks(release *version, isLast bool) (names []string) {
+	for _, check := range checks {
+		inTheMiddle := release.name != check.since && !isLast
+		leftOut := inTheMiddle && slices.Contains(slowChecks, check.name) && !isLong()
+		if release.atLeast(check.since) && !leftOut {
+			names = append(names, check.name)
+		}
+	}
+	return names
+}
+
 func TestCompat(t *testing.T) {
 	releases, tree := loadVersions(t)
+	for _, release := range releases {
+		release.checks = selectChecks(release, release == tree.previous)
+	}
+	tree.checks = tree.previous.checks
 	// Build everything first, so that the compiler does not starve clusters that hold leases.
 	// One version at a time, or each would compile the dependencies that they share.
 	for _, v := range append(releases, tree) {
@@ -65,9 +81,7 @@ func TestCompat(t *testing.T) {
 	})
 	for _, release := range releases {
 		for _, check := range checks {
-			inTheMiddle := release.name != check.since && release != tree.previous
-			leftOut := inTheMiddle && slices.Contains(slowChecks, check.name) && !isLong()
-			if release.atLeast(check.since) && !leftOut {
+			if release.isIn(check.name) {
 				t.Run(check.name+"@"+release.name, func(t *testing.T) {
 					t.Parallel()
 					check.run(t, release, tree)

@@ -50,8 +50,12 @@ type version struct {
 	bin      string   // directory of the programs that build makes
 	previous *version // nil for the first release
 
-	exports string // a line for each package: its import path and the file of its export data
+	checks  []string // the names of those that use this version
+	exports string   // a line for each package: its import path and the file of its export data
 }
+
+// isIn reports whether a check uses v in this run.
+func (v *version) isIn(check string) bool { return slices.Contains(v.checks, check) }
 
 // atLeast reports whether v is the named release or a later version.
 func (v *version) atLeast(release string) bool {
@@ -92,14 +96,18 @@ func (v *version) build(t *testing.T) {
 	}
 }
 
-// buildPrograms makes berth, the flag probe, and the programs that use this version's library.
+// buildPrograms makes berth, and the other programs that this version's checks use.
 func (v *version) buildPrograms(t *testing.T) {
 	must(t, os.MkdirAll(v.bin, 0o755))
 	v.goBuild(t, v.berth(), "./cmd/berth")
 	v.goBuild(t, v.client(), v.files(t, "testdata/client/*.go")...)
-	v.goBuild(t, v.probe(), "-modfile", probeModFile(t, v), "./cmd/berth")
-	if v.atLeast(firstServiceRelease) {
+	if v.isIn("flags") {
+		v.goBuild(t, v.probe(), "-modfile", probeModFile(t, v), "./cmd/berth")
+	}
+	if v.isIn("service") || v.isIn("faultapp") {
 		v.buildCounter(t)
+	}
+	if v.isIn("state") {
 		v.buildStatePrograms(t)
 	}
 }
@@ -107,7 +115,7 @@ func (v *version) buildPrograms(t *testing.T) {
 // digestOfInputs covers all that buildPrograms depends on, besides a release's own source.
 func (v *version) digestOfInputs(t *testing.T) []byte {
 	digest := sha256.New()
-	digest.Write([]byte(runtime.Version()))
+	fmt.Fprintln(digest, runtime.Version(), v.checks)
 	recipes := []string{"version_test.go", "flags_test.go", "service_test.go", "state_test.go"}
 	for _, pattern := range append(recipes, "testdata/*.go", "testdata/*/*.go", filepath.Join(v.src, "go.mod")) {
 		for _, file := range v.files(t, pattern) {
