@@ -14,7 +14,7 @@ class Counter:
     """A counter that this process owns."""
 
     epoch: str
-    value: int
+    value: int | None  # None after a failed write, until it is loaded again
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
@@ -45,18 +45,27 @@ class Service:
 
     async def read(self, request: web.Request) -> web.Response:
         """Return a counter's value from memory."""
-        return web.json_response(self._find(request).value)
+        counter = self._find(request)
+        async with counter.lock:
+            return web.json_response(await self._load(request.match_info["key"], counter))
 
     async def increment(self, request: web.Request) -> web.Response:
         """Add one, and acknowledge it only when it is stored."""
-        counter = self._find(request)
+        key, counter = request.match_info["key"], self._find(request)
         async with counter.lock:
+            value = await self._load(key, counter) + 1
+            counter.value = None  # any error leaves no copy, because the write may be stored
             try:
-                await self._store.save(request.match_info["key"], counter.epoch, counter.value + 1)
+                await self._store.save(key, counter.epoch, value)
             except StaleEpochError:
                 raise web.HTTPServiceUnavailable(text="the counter has a newer owner") from None
-            counter.value += 1
-            return web.json_response(counter.value)
+            counter.value = value
+            return web.json_response(value)
+
+    async def _load(self, key: str, counter: Counter) -> int:
+        if counter.value is None:
+            counter.value = await self._store.claim(key, counter.epoch)
+        return counter.value
 
     def _find(self, request: web.Request) -> Counter:
         counter = self._counters.get(request.match_info["key"])

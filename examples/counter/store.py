@@ -8,13 +8,14 @@ from redis.exceptions import ResponseError
 # Rejects the call if Redis has seen a larger epoch for the counter. A copy of berth's script.
 FENCE = Path(__file__).with_name("fence.lua").read_text()
 CLAIM = FENCE + "return redis.call('GET', KEYS[2]) or '0'"
-# A write that timed out may arrive after a later one of the same owner, and must not undo it.
+# The count is its own version. It rejects a write that arrives late or twice under one epoch.
 SAVE = (
     FENCE
     + """
-if tonumber(ARGV[2]) > tonumber(redis.call('GET', KEYS[2]) or '0') then
-  redis.call('SET', KEYS[2], ARGV[2])
+if tonumber(ARGV[2]) ~= tonumber(redis.call('GET', KEYS[2]) or '0') + 1 then
+  return redis.error_reply('CONFLICT the counter has changed')
 end
+redis.call('SET', KEYS[2], ARGV[2])
 return ARGV[2]
 """
 )
@@ -35,7 +36,7 @@ class Store:
         return await self._run(CLAIM, key, epoch)
 
     async def save(self, key: str, epoch: str, value: int) -> None:
-        """Store a value, unless a newer owner has claimed the key."""
+        """Store the next value. After an error it may be stored, now or later."""
         await self._run(SAVE, key, epoch, str(value))
 
     async def _run(self, script: str, key: str, *args: str) -> int:

@@ -201,7 +201,8 @@ func TestAgent_Counter(t *testing.T) {
 	}
 }
 
-// Without agents, each copy owns the counter. Only the fence stops a copy with an older epoch.
+// Without agents, each copy owns the counter. The version stops a copy with the same epoch, and the
+// fence one with an older epoch.
 func TestAgent_Counter_Control(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
@@ -213,13 +214,13 @@ func TestAgent_Counter_Control(t *testing.T) {
 	const old, current = "9007199254740992", "9007199254740993" // equal as doubles
 	l.Must(errors.Join(activate(addresses[0], old).want(204), activate(addresses[1], old).want(204)))
 	var acknowledged incrementLog
-	nginx := l.startNginx(addresses...)
-	for range 10 {
-		l.Must(acknowledged.increment(nginx, "Berth-Epoch", old).want(200))
-	}
+	l.Must(acknowledged.increment(addresses[0], "Berth-Epoch", old).want(200))
+	l.Must(acknowledged.increment(addresses[1], "Berth-Epoch", old).want(500))
+	l.Must(wantEqual("a write after a reload", acknowledged.increment(addresses[1], "Berth-Epoch", old), labResponse{200, "2"}))
 	l.Must(activate(addresses[1], current).want(204))
 	final, err := strconv.Atoi(labRequest("GET", addresses[1], "/counters/c", "Berth-Epoch", current).body)
-	l.Must(errors.Join(err, wantEqual("lost increments", acknowledged.lost(final), 5)))
+	l.Must(errors.Join(err, wantEqual("lost increments", acknowledged.lost(final), 0)))
+	l.Must(wantEqual("lost increments if the last were missing", acknowledged.lost(final-1), 1))
 	l.Must(wantEqual("a stale write", acknowledged.increment(addresses[0], "Berth-Epoch", old), labResponse{503, "the counter has a newer owner"}))
 	l.Must(activate(addresses[0], old).want(409))
 }

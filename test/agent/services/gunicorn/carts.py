@@ -22,10 +22,11 @@ def add() -> Response:
     with lock:
         if version not in carts:
             carts[version] = json.loads(path.read_text()) if path.exists() else []
-        carts[version].append(item)
+        items = [*carts.pop(version), item]  # a failed write leaves no copy
         temporary = path.with_suffix(f".{os.getpid()}")
-        temporary.write_text(json.dumps(carts[version]))
+        temporary.write_text(json.dumps(items))
         temporary.replace(path)
-        response = jsonify(carts[version])
+        carts[version] = items
+        response = jsonify(items)
     response.set_cookie("cart", str(cart))
     return response

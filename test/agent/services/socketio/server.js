@@ -16,8 +16,8 @@ io.on("connection", (socket) => {
   socket.join(room);
   socket.emit("history", [...history]);
   socket.on("say", (text, acknowledge) => {
+    save(room, JSON.stringify([...new Set(history).add(text)]));
     history.add(text);
-    save(room, JSON.stringify([...history]));
     io.to(room).emit("history", [...history]);
     acknowledge();
   });

@@ -7,6 +7,7 @@
 //   no-queue          two requests for one key can interleave
 //   no-fence          it stores a count without any check
 //   no-order          it checks the epoch, but ioredis resends a command whose first copy can arrive late
+//   increment         it numbers its calls as order.lua does, and increments, so a resent call counts twice
 
 import { createServer } from "node:http";
 import { Redis } from "ioredis";
@@ -29,7 +30,9 @@ const queues = new Map();
 /** @type {(key: string, epoch: string, count: number) => Promise<unknown>} */
 function save(key, epoch, count) {
   if (bug === "no-fence") return redis.hset(key, "count", count);
-  const write = bug === "no-order" ? SET : `if tonumber(ARGV[2]) > count then ${SET} end`;
+  let write = `if tonumber(ARGV[2]) ~= count + 1 then return redis.error_reply('CONFLICT') end ${SET}`;
+  if (bug === "no-order" || bug === "save-at-shutdown" || bug === "no-queue") write = SET;
+  if (bug === "increment") write = "if tonumber(ARGV[2]) >= count then redis.call('HINCRBY', KEYS[1], 'count', 1) end";
   return redis.eval(`${FENCE} ${write}`, 1, key, epoch, count);
 }
 
