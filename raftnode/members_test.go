@@ -144,6 +144,28 @@ func TestDrainMember_RetryAfterRejoin(t *testing.T) {
 	})
 }
 
+// A drain that names an incarnation must not reach the process that has replaced it.
+func TestDrainMember_Incarnation(t *testing.T) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		l := c.Leader(nil)
+		current := func() *placement.Member { return l.Node.Group().View().Roster.Find("m1") }
+		join := func() uint64 {
+			mustApply(t, l, &fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"file"}}})
+			return uint64(current().Incarnation)
+		}
+		api := apiv1.NewMembersClient(c.Dial("client", l))
+		replaced, replacement := join(), join()
+		_, err := api.DrainMember(t.Context(), &apiv1.DrainMemberRequest{Name: "m1", Incarnation: replaced})
+		if nodetest.Reason(err) != apiv1.ReasonMemberExpired || current().State != placement.MemberLive {
+			t.Errorf("drain of the replaced incarnation: got %v and a %v member, want MEMBER_EXPIRED and a live one", err, current().State)
+		}
+		_, err = api.DrainMember(t.Context(), &apiv1.DrainMemberRequest{Name: "m1", Incarnation: replacement})
+		if err != nil || current().State != placement.MemberDraining {
+			t.Errorf("drain of the current incarnation: got %v and a %v member, want a draining one", err, current().State)
+		}
+	})
+}
+
 // mustApply commits a command on the leader, and checks that the state machine accepts it.
 func mustApply(t *testing.T, leader *raftnodetest.Server, body fsm.Body) {
 	t.Helper()

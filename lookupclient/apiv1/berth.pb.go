@@ -4382,6 +4382,9 @@ type DrainMemberRequest struct {
 	// Stop draining and accept new placements again.
 	Off   bool   `protobuf:"varint,2,opt,name=off,proto3" json:"off,omitempty"`
 	Retry *Retry `protobuf:"bytes,3,opt,name=retry,proto3" json:"retry,omitempty"`
+	// If set, the call fails with MEMBER_EXPIRED unless this is the member's current incarnation. A
+	// server of release 0.10.0 or earlier ignores it, so check the incarnation in the response.
+	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The maximum number of placements released per second. Zero means as fast as the member can. The
 	// rate of the most recent call applies.
 	Rate          uint32 `protobuf:"varint,10,opt,name=rate,proto3" json:"rate,omitempty"`
@@ -4438,6 +4441,13 @@ func (x *DrainMemberRequest) GetRetry() *Retry {
 		return x.Retry
 	}
 	return nil
+}
+
+func (x *DrainMemberRequest) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
 }
 
 func (x *DrainMemberRequest) GetRate() uint32 {
@@ -16762,11 +16772,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0ecomplete_index\x18\x03 \x01(\x04R\rcompleteIndex\x12&\n" +
 	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\x12/\n" +
 	"\x13connected_addresses\x18\x05 \x03(\tR\x12connectedAddresses\x12\x12\n" +
-	"\x04name\x18\x06 \x01(\tR\x04name\"u\n" +
+	"\x04name\x18\x06 \x01(\tR\x04name\"\x97\x01\n" +
 	"\x12DrainMemberRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03off\x18\x02 \x01(\bR\x03off\x12%\n" +
-	"\x05retry\x18\x03 \x01(\v2\x0f.berth.v1.RetryR\x05retry\x12\x12\n" +
+	"\x05retry\x18\x03 \x01(\v2\x0f.berth.v1.RetryR\x05retry\x12 \n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04rate\x18\n" +
 	" \x01(\rR\x04rate\"}\n" +
 	"\x13DrainMemberResponse\x12(\n" +

@@ -25,6 +25,12 @@ func memberIDOf(name string) (placement.MemberID, error) {
 	return id, nil
 }
 
+// rejoinedError is the error for a request that was meant for an earlier incarnation of a member.
+func rejoinedError(name placement.MemberID) error {
+	return apimsg.Errorf(apiv1.ReasonMemberExpired, map[string]string{"member": string(name)},
+		"%s has joined again; its new incarnation was not changed", name)
+}
+
 // DrainMember starts or stops draining the current incarnation of a member. A draining member gets
 // no new placements, and the leader's driver evicts the ones that it owns.
 func (s *memberService) DrainMember(ctx context.Context, req *apiv1.DrainMemberRequest) (*apiv1.DrainMemberResponse, error) {
@@ -43,6 +49,9 @@ func (s *memberService) DrainMember(ctx context.Context, req *apiv1.DrainMemberR
 	m := v.Roster.Find(name)
 	if m == nil {
 		return nil, apimsg.MemberUnknown(req.Name)
+	}
+	if req.Incarnation != 0 && req.Incarnation != uint64(m.Incarnation) {
+		return nil, rejoinedError(name)
 	}
 	command.Body = &fsm.Drain{Incarnation: m.Incarnation, Off: req.Off, Rate: req.Rate}
 	r, err := t.Propose(ctx, command)
@@ -183,10 +192,8 @@ func (s *memberService) CordonMember(ctx context.Context, req *apiv1.CordonMembe
 	if m == nil {
 		return nil, apimsg.MemberUnknown(req.Name)
 	}
-	rejoined := apimsg.Errorf(apiv1.ReasonMemberExpired, map[string]string{"member": req.Name},
-		"%s has joined again; its new incarnation was not changed", name)
 	if req.Incarnation != 0 && req.Incarnation != uint64(m.Incarnation) {
-		return nil, rejoined
+		return nil, rejoinedError(name)
 	}
 	command.Body = &fsm.Cordon{Incarnation: m.Incarnation, Off: req.Off}
 	r, err := t.Propose(ctx, command)
@@ -194,7 +201,7 @@ func (s *memberService) CordonMember(ctx context.Context, req *apiv1.CordonMembe
 		return nil, err
 	}
 	if r.Verdict == placement.RequestReused && command.Again { // an earlier attempt named another incarnation
-		return nil, rejoined
+		return nil, rejoinedError(name)
 	}
 	if err := apimsg.VerdictError(placement.Identity{}, &r); err != nil {
 		return nil, err
