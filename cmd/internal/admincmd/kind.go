@@ -68,25 +68,32 @@ applies again after all its members were down at the same time.`
 	flags.addTo(set)
 	state.AddTo(list)
 	a.AddClientFlags(list, set)
-	return cli.NewGroup("kind", "Manage kinds and their placement settings", list, set)
+	return cli.NewGroup("kind", "Manage kinds and their placement settings", list, set, cmd.applyCommand())
 }
 
-// listKinds fetches all pages of kinds and prints them.
 func (cmd *kindCmd) listKinds(ctx context.Context, conn grpc.ClientConnInterface) error {
+	all, err := allKinds(ctx, cmd.App, conn)
+	if err != nil {
+		return err
+	}
+	return output.List(&cmd.Printer, all, all.Kinds, func(r *output.Rows) { kindTable(r, all.Kinds...) })
+}
+
+// allKinds fetches all pages of kinds.
+func allKinds(ctx context.Context, a *cli.App, conn grpc.ClientConnInterface) (*apiv1.ListKindsResponse, error) {
 	var all apiv1.ListKindsResponse
 	var req apiv1.ListKindsRequest
 	for {
-		resp, err := kindsPage(ctx, cmd.App, conn, &req)
+		resp, err := kindsPage(ctx, a, conn, &req)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		all.Kinds, all.Read = append(all.Kinds, resp.Kinds...), resp.Read
 		req.PageToken = resp.NextPageToken
 		if req.PageToken == "" {
-			break
+			return &all, nil
 		}
 	}
-	return output.List(&cmd.Printer, &all, all.Kinds, func(r *output.Rows) { kindTable(r, all.Kinds...) })
 }
 
 func kindsPage(

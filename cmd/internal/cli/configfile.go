@@ -1,11 +1,8 @@
 package cli
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -15,8 +12,8 @@ import (
 
 const (
 	configFlag = "config"
-	// configBytesMax limits a configuration file. A real one has a few hundred bytes.
-	configBytesMax = 1 << 20
+	// configMiBMax limits a configuration file. A real one has a few hundred bytes.
+	configMiBMax = 1
 	// configErrorsMax limits the errors that are reported for one file.
 	configErrorsMax = 10
 	// configSource is the annotation of a flag that the file has set. Its value is "FILE, line N".
@@ -93,89 +90,42 @@ func visitConfigKeys(
 	return errors.Join(errs...)
 }
 
-// readConfigFile returns the keys and values of a YAML file, alternating. The YAML parser handles
-// byte-order marks, UTF-16 and CRLF.
+// readConfigFile returns the keys and values of a YAML file, alternating.
 func readConfigFile(path string) ([]*yaml.Node, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, errors.Unwrap(err) // without the path
+	root, err := ReadYAMLFile(path, configMiBMax)
+	switch {
+	case root == nil:
+		return nil, err
+	case root.Kind != yaml.MappingNode:
+		return nil, fmt.Errorf("line %d: want KEY: VALUE, with a space after the colon", root.Line)
 	}
-	defer func() { _ = file.Close() }()
-	text, err := io.ReadAll(io.LimitReader(file, configBytesMax+1))
-	if err != nil {
-		return nil, errors.Unwrap(err)
-	}
-	if len(text) > configBytesMax {
-		return nil, errors.New("the file is larger than 1 MiB")
-	}
-	var pairs []*yaml.Node
-	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
-		var document yaml.Node
-		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
-			return pairs, nil
-		} else if err != nil {
-			return nil, fmt.Errorf("%w; %s", err, syntaxHint(string(text)))
-		}
-		switch root := document.Content[0]; {
-		case root.ShortTag() == "!!null": // only comments
-		case root.Kind != yaml.MappingNode:
-			return nil, fmt.Errorf("line %d: want KEY: VALUE, with a space after the colon", root.Line)
-		case pairs != nil:
-			return nil, fmt.Errorf("line %d: the file has a second YAML document; remove the ---", root.Line)
-		default:
-			pairs = root.Content
-		}
-	}
-}
-
-// syntaxHint returns advice for invalid YAML. It names what a copy from a web page may have added.
-func syntaxHint(text string) string {
-	for i, line := range strings.Split(text, "\n") {
-		code, _, _ := strings.Cut(line, "#")
-		switch {
-		case strings.HasPrefix(code, "```"):
-			return fmt.Sprintf("line %d is a Markdown fence: remove it", i+1)
-		case strings.Contains(code, "\u00a0"):
-			return fmt.Sprintf("line %d has a no-break space: replace it with a space", i+1)
-		}
-	}
-	return `the file must be YAML in UTF-8 or UTF-16, indented with spaces, with quotes around values such as "*" and "[::]:7420"`
+	return root.Content, nil
 }
 
 // setFromYAML sets a flag to the text of a value, so that it means the same as on the command line.
 // A list is like a repeated flag, and so is a map for a flag of KEY=VALUE pairs.
 func setFromYAML(f *pflag.Flag, value *yaml.Node) error {
 	items, prefixes := []*yaml.Node{value}, map[int]string{}
-	switch n, kind := resolveAlias(value), f.Value.Type(); {
+	switch n, kind := ResolveAlias(value), f.Value.Type(); {
 	case n.Kind == yaml.SequenceNode && (kind == "stringSlice" || kind == "stringToString"):
 		items = n.Content
 	case n.Kind == yaml.MappingNode && kind == "stringToString":
 		items = nil
 		for pair := range slices.Chunk(n.Content, 2) {
-			prefixes[len(items)] = resolveAlias(pair[0]).Value + "="
+			prefixes[len(items)] = ResolveAlias(pair[0]).Value + "="
 			items = append(items, pair[1])
 		}
 	}
 	for i, item := range items {
-		item = resolveAlias(item)
-		switch {
-		case item.Kind != yaml.ScalarNode:
-			return errors.New("want a single value, not a list or nested keys")
-		case item.ShortTag() == "!!null":
-			return errors.New("the value is missing; set it, or remove the line")
+		text, err := ScalarText(item)
+		if err != nil {
+			return err
 		}
-		if err := f.Value.Set(prefixes[i] + item.Value); err != nil {
-			return fmt.Errorf("%.80q: %w", item.Value, err)
+		if err := f.Value.Set(prefixes[i] + text); err != nil {
+			return fmt.Errorf("%.80q: %w", text, err)
 		}
 	}
 	return nil
-}
-
-func resolveAlias(n *yaml.Node) *yaml.Node {
-	if n.Kind == yaml.AliasNode {
-		return n.Alias
-	}
-	return n
 }
 
 // suggestKey returns a hint for an unknown key. It recognizes other spellings of a flag, such as

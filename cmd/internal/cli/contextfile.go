@@ -110,7 +110,7 @@ func LoadContexts() (*ContextFile, error) {
 
 // visitMapping calls visit for each pair of a mapping, which may be empty. It rejects a repeated key.
 func visitMapping(n *yaml.Node, visit func(key, value *yaml.Node) error) error {
-	n = resolveAlias(n)
+	n = ResolveAlias(n)
 	if n.Kind != yaml.MappingNode && n.ShortTag() != "!!null" {
 		return fmt.Errorf("line %d: want indented lines of KEY: VALUE", n.Line)
 	}
@@ -121,7 +121,7 @@ func visitMapping(n *yaml.Node, visit func(key, value *yaml.Node) error) error {
 			return fmt.Errorf("line %d: %.80q is already set on line %d", key.Line, key.Value, line)
 		}
 		lines[key.Value] = key.Line
-		if err := visit(key, resolveAlias(pair[1])); err != nil {
+		if err := visit(key, ResolveAlias(pair[1])); err != nil {
 			return err
 		}
 	}
@@ -271,7 +271,7 @@ func mappingChild(mapping *yaml.Node, key string) *yaml.Node {
 // expandAliases replaces the aliases below n with copies, so that changing one context neither
 // changes nor breaks another. n has passed parse, so it has no cycle.
 func expandAliases(n *yaml.Node) *yaml.Node {
-	c := *resolveAlias(n)
+	c := *ResolveAlias(n)
 	c.Anchor, c.Content = "", slices.Clone(c.Content)
 	for i, child := range c.Content {
 		c.Content[i] = expandAliases(child)

@@ -124,7 +124,7 @@ func (v *lenientValue) rewriteItem(s string) (string, error) {
 		return name, nil
 	}
 	if slices.Equal(values, []string{"on", "off"}) { // YAML 1.1 tools, such as Helm, rewrite off as false
-		if on, err := strconv.ParseBool(rewriteBool(s)); err == nil {
+		if on, err := ParseBool(s); err == nil {
 			return map[bool]string{true: "on", false: "off"}[on], nil
 		}
 	}
@@ -178,6 +178,9 @@ func TrimPair(s string) string {
 	}
 	return strings.TrimSpace(key) + "=" + strings.TrimSpace(value)
 }
+
+// ParseBool parses a boolean as a flag does, so it also accepts yes, no, on and off.
+func ParseBool(s string) (bool, error) { return strconv.ParseBool(rewriteBool(s)) }
 
 func rewriteBool(s string) string {
 	s = strings.ToLower(strings.TrimSpace(s))

@@ -91,6 +91,7 @@ func argumentTable(from *cluster) table {
 		"lock run":         lockedCommand,
 		"check":            files,
 		"debug":            firstOnly(files),
+		"kind apply":       firstOnly(files),
 		"member reap":      firstOnly(directories),
 		"snapshot diff":    files,
 		"snapshot inspect": firstOnly(files),
