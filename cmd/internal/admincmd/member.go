@@ -19,7 +19,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// memberCmd implements the subcommands of berth member, except those for blocks and cordons.
+// memberCmd implements the subcommands of berth member, except those for blocks, cordons and drains.
 type memberCmd struct {
 	*cli.App
 }
@@ -27,26 +27,41 @@ type memberCmd struct {
 // Member returns the command berth member.
 func Member(a *cli.App) *cobra.Command {
 	var from source.Flags
+	var selector labelSelector
+	var kind string
 	cmd := &memberCmd{App: a}
 	list := cli.NewCommand("list", "List members", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return from.Read(a, func(conn grpc.ClientConnInterface) error { return cmd.listMembers(ctx, conn) })
+		if err := selector.checkKeys(); err != nil {
+			return err
+		}
+		return from.Read(a, func(conn grpc.ClientConnInterface) error { return cmd.listMembers(ctx, conn, selector.labels, kind) })
 	})
-	list.Long = "List the members, with their states and their numbers of placements."
+	list.Long = "List the members, with their states and their numbers of placements of all kinds."
+	list.Example = "  berth member list --label zone=a --kind cart"
+	selector.addTo(list.Flags())
+	list.Flags().StringVar(&kind, "kind", "", "only members that host this kind")
+	cli.SetSyntax(list.Flags(), cli.Filter, "kind")
+	cli.IgnoreEnvironment(list.Flags(), "kind") // a BERTH_KIND for another command must not hide members
 	cli.AllowCSV(list, cli.CSVHelp)
 	from.AddTo(list)
 	a.AddClientFlags(list)
 	return cli.NewGroup("member", "Manage members, the processes that host activations", list,
-		cmd.drainCommand(), cmd.undrainCommand(), cordonCommand(a), uncordonCommand(a), cmd.expireCommand(), reapCommand(a),
+		drainCommand(a), undrainCommand(a), cordonCommand(a), uncordonCommand(a), cmd.expireCommand(), reapCommand(a),
 		memberBlockCommand(a), memberUnblockCommand(a))
 }
 
-func (cmd *memberCmd) listMembers(ctx context.Context, conn grpc.ClientConnInterface) error {
+// listMembers prints the members that have the labels and, unless kind is empty, host it.
+func (cmd *memberCmd) listMembers(ctx context.Context, conn grpc.ClientConnInterface, labels map[string]string, kind string) error {
 	ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
 	defer cancel()
 	resp, err := apiv1.NewMembersClient(conn).ListMembers(ctx, &apiv1.ListMembersRequest{})
 	if err != nil {
 		return err
 	}
+	resp.Members = slices.DeleteFunc(resp.Members, func(m *apiv1.Member) bool {
+		hostsKind := kind == "" || slices.Contains(m.Kinds, kind)
+		return !hostsKind || !hasLabels(m, labels)
+	})
 	if cmd.Printer.Format == output.CSV {
 		return cmd.Printer.CSV(func(r *output.Records) { memberRecords(r, resp.Members) })
 	}

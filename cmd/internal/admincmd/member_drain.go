@@ -1,9 +1,11 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,15 +16,21 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-func (cmd *memberCmd) drainCommand() *cobra.Command {
-	var wait time.Duration
-	var rate uint32
-	c := cli.NewCommand("drain NAME", "Gracefully release a member's placements and give it no new ones",
-		cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
-			return cmd.WithClient(func(c *lookupclient.Client) error {
-				return cmd.drain(ctx, c, &apiv1.DrainMemberRequest{Name: args[0], Rate: rate}, wait)
-			})
-		})
+// drainCmd implements berth member drain and undrain.
+type drainCmd struct {
+	*cli.App
+	off      bool
+	selector labelSelector
+	force    bool
+	rate     uint32
+	wait     time.Duration
+
+	warnings sync.Mutex // the drains of a label run concurrently
+}
+
+func drainCommand(a *cli.App) *cobra.Command {
+	cmd := &drainCmd{App: a}
+	c := cmd.command("drain", "Gracefully release a member's placements and give it no new ones")
 	c.Long = `Stop placing identities on a member, and ask it to gradually stop and release the ones that it owns.
 A released identity is placed on another member when it is next requested. berth member list shows
 how many are left.
@@ -30,45 +38,113 @@ how many are left.
 The drain survives leader changes and lasts until berth member undrain. It also ends if the member
 rejoins after a restart or a lost lease. To keep a member out, use berth member block.
 
+With --label, all drains start before the wait, so that identities do not move from one selected
+member to the next. A process that joins in the meantime is not drained.
+
 With --wait, the member's state is printed after the wait, even if the wait times out.`
 	c.Example = `  berth member drain host-3
-  berth member drain host-3 --rate 200 --wait 5m`
-	c.Flags().Uint32Var(&rate, "rate", 0, "maximum placements released per second (0: no limit)")
-	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait until the member owns nothing (0: do not wait)")
-	cmd.AddClientFlags(c)
+  berth member drain host-3 --rate 200 --wait 5m
+  berth member drain --label zone=a --wait 5m`
+	c.Flags().Uint32Var(&cmd.rate, "rate", 0, "maximum placements that each member releases per second (0: no limit)")
+	c.Flags().DurationVar(&cmd.wait, "wait", 0, "how long to wait until the members own nothing (0: do not wait)")
+	c.Flags().BoolVar(&cmd.force, "force", false, "with --label, proceed even if a kind is left without an eligible member")
+	cli.IgnoreEnvironment(c.Flags(), "force") // a BERTH_FORCE for another command must not stop a kind
 	return c
 }
 
-func (cmd *memberCmd) undrainCommand() *cobra.Command {
-	c := cli.NewCommand("undrain NAME", "Let a draining member receive placements again", cobra.ExactArgs(1),
-		func(ctx context.Context, args []string) error {
-			return cmd.WithClient(func(c *lookupclient.Client) error {
-				return cmd.drain(ctx, c, &apiv1.DrainMemberRequest{Name: args[0], Off: true}, 0)
-			})
+func undrainCommand(a *cli.App) *cobra.Command {
+	c := (&drainCmd{App: a, off: true}).command("undrain", "Let a draining member receive placements again")
+	c.Example = `  berth member undrain host-3
+  berth member undrain --label zone=a`
+	return c
+}
+
+func (cmd *drainCmd) command(name, short string) *cobra.Command {
+	c := cli.NewCommand(name+" [NAME]", short, cobra.MaximumNArgs(1), func(ctx context.Context, args []string) error {
+		if err := cmp.Or(cmd.selector.checkArgs(args), cmd.selector.checkKeys()); err != nil {
+			return err
+		}
+		return cmd.WithClient(func(c *lookupclient.Client) error {
+			if len(args) == 0 {
+				return cmd.drainByLabel(ctx, c)
+			}
+			return cmd.drainByName(ctx, c, args[0])
 		})
-	c.Example = "  berth member undrain host-3"
+	})
+	cmd.selector.addTo(c.Flags())
 	cmd.AddClientFlags(c)
 	return c
 }
 
-// drain starts or ends a drain, waits unless wait is zero, and prints the last state that it saw.
-func (cmd *memberCmd) drain(ctx context.Context, c *lookupclient.Client, req *apiv1.DrainMemberRequest, wait time.Duration) error {
+// drainByName starts or ends one drain, waits if it should, and prints the last state that it saw.
+func (cmd *drainCmd) drainByName(ctx context.Context, c *lookupclient.Client, name string) error {
 	call, cancel := context.WithTimeout(ctx, cmd.Timeout)
 	defer cancel()
+	req := &apiv1.DrainMemberRequest{Name: name, Off: cmd.off, Rate: cmd.rate}
 	resp, err := apiv1.NewMembersClient(c.Conn()).DrainMember(call, req)
 	if err != nil {
 		return err
 	}
 	if resp.Member == nil {
-		return fmt.Errorf("member %s has already left or expired", req.Name)
+		return memberEndedError(name)
 	}
-	if wait != 0 {
-		state := &apiv1.ListMembersResponse{Members: []*apiv1.Member{resp.Member}, Read: resp.Read}
-		err = awaitEmpty(ctx, cmd.App, c, state, wait, emptyGoal{
-			timeout: "continues to drain", timeoutHint: "berth member list",
-			reopened: "is no longer draining: it has rejoined, or the drain was canceled", needsDrain: true,
-		})
-		resp.Member, resp.Read = state.Members[0], state.Read
-	}
+	state := &apiv1.ListMembersResponse{Members: []*apiv1.Member{resp.Member}, Read: resp.Read}
+	err = cmd.await(ctx, c, state)
+	resp.Member, resp.Read = state.Members[0], state.Read
 	return errors.Join(err, cmd.Printer.Print(resp, func(r *output.Rows) { memberTable(r, resp.Member) }))
+}
+
+// drainByLabel is like drainByName, for all members that have the labels.
+func (cmd *drainCmd) drainByLabel(ctx context.Context, c *lookupclient.Client) error {
+	var guard strandGuard
+	if !cmd.off && !cmd.force {
+		// A cordoned member counts, because it still serves the identities that a drain would stop.
+		guard = func(m *apiv1.Member) bool { return m.State == apiv1.Member_LIVE }
+	}
+	targets, err := selectMembers(ctx, cmd.App, c, cmd.selector.labels, guard)
+	if err != nil {
+		return err
+	}
+	drain := func(ctx context.Context, m *apiv1.Member) (memberResponse, error) {
+		return cmd.drainIncarnation(ctx, apiv1.NewMembersClient(c.Conn()), m)
+	}
+	state, err := changeMembers(ctx, cmd.Timeout, targets, drain)
+	if err == nil {
+		err = cmd.await(ctx, c, state)
+	}
+	return errors.Join(err, printChanged(cmd.App, state))
+}
+
+// drainIncarnation starts or ends the drain of m. The response has no member if m has ended.
+func (cmd *drainCmd) drainIncarnation(ctx context.Context, api apiv1.MembersClient, m *apiv1.Member) (*apiv1.DrainMemberResponse, error) {
+	if m.State == apiv1.Member_BLOCKED {
+		// The server would reject the call. The member releases everything anyway, so the wait covers it.
+		return &apiv1.DrainMemberResponse{Member: m}, nil
+	}
+	resp, err := api.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: m.Name, Incarnation: m.Incarnation, Off: cmd.off, Rate: cmd.rate})
+	if err != nil || resp.Member == nil || resp.Member.Incarnation == m.Incarnation {
+		return resp, err
+	}
+	// A server of release 0.10.0 or earlier ignores the incarnation, and has reached m's replacement.
+	if resp.Changed {
+		undo := &apiv1.DrainMemberRequest{Name: m.Name, Incarnation: resp.Member.Incarnation, Off: !cmd.off}
+		if _, err := api.DrainMember(ctx, undo); err != nil {
+			return nil, fmt.Errorf("%s has rejoined, and the change of its new incarnation was not undone: %w", m.Name, err)
+		}
+		cmd.warnings.Lock()
+		defer cmd.warnings.Unlock()
+		cmd.Warn(m.Name + " has rejoined, and an old server changed its new incarnation; that was undone")
+	}
+	return &apiv1.DrainMemberResponse{}, nil
+}
+
+// await implements --wait. It keeps state up to date.
+func (cmd *drainCmd) await(ctx context.Context, c *lookupclient.Client, state *apiv1.ListMembersResponse) error {
+	if cmd.wait == 0 {
+		return nil
+	}
+	return awaitEmpty(ctx, cmd.App, c, state, cmd.wait, emptyGoal{
+		labels: cmd.selector.labels, timeout: "continues to drain", timeoutHint: "berth member list",
+		reopened: "is no longer draining: it has rejoined, or the drain was canceled", needsDrain: true,
+	})
 }
