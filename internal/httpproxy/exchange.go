@@ -153,13 +153,21 @@ func (x *exchange) finish() {
 
 func (x *exchange) applyWriteTimeout() {
 	if x.writeTimeout > 0 {
-		_ = http.NewResponseController(x.client).SetWriteDeadline(time.Now().Add(x.writeTimeout))
+		x.setWriteDeadline(time.Now().Add(x.writeTimeout))
 	}
 }
 
 func (x *exchange) liftWriteTimeout() {
 	if x.writeTimeout > 0 {
-		_ = http.NewResponseController(x.client).SetWriteDeadline(time.Time{})
+		x.setWriteDeadline(time.Time{})
+	}
+}
+
+func (x *exchange) setWriteDeadline(deadline time.Time) {
+	if x.proxy.SetWriteDeadline != nil {
+		x.proxy.SetWriteDeadline(deadline)
+	} else {
+		_ = http.NewResponseController(x.client).SetWriteDeadline(deadline)
 	}
 }
 

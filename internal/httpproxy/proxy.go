@@ -33,6 +33,8 @@ type Proxy struct {
 	// HasResponded, if not nil, is set by a Transport that responds to the client itself, and then
 	// returns an error or panics. The proxy no longer touches the client's writer.
 	HasResponded *bool
+	// SetWriteDeadline, if not nil, replaces that method of the client's writer for the server's WriteTimeout.
+	SetWriteDeadline func(time.Time)
 }
 
 // ServeHTTP proxies one request, and does not close its body. If the response is cut after it has

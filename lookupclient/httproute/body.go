@@ -69,7 +69,8 @@ type replayBuffer struct {
 	limit    int
 	elastic  bool // the limit grows while the process has memory for it
 	memory   reservation
-	reading  bool // a read of the source is in flight
+	reading  bool          // a read of the source is in flight
+	readBy   *replayReader // the reader that has begun it, or nil for readAhead
 	readDone sync.Cond
 	retained []byte
 	err      error         // the source's error, such as io.EOF
@@ -111,11 +112,11 @@ func (b *replayBuffer) stopRetaining() {
 	b.update(func() { b.finished, b.limit = true, 0 })
 }
 
-// isReading reports whether a read of the source is in flight.
-func (b *replayBuffer) isReading() bool {
+// isReadingAhead reports whether a read is in flight that the current reader has not begun.
+func (b *replayBuffer) isReadingAhead() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.reading
+	return b.reading && (b.readBy == nil || b.readBy != b.current)
 }
 
 // readAheadBytes is the size of one read of readAhead.
@@ -135,7 +136,7 @@ func (b *replayBuffer) readAhead(more func(n int) bool) {
 		if p == nil {
 			p = make([]byte, readAheadBytes)
 		}
-		n := b.readSource(p[:min(len(p), b.limit-len(b.retained))])
+		n := b.readSource(nil, p[:min(len(p), b.limit-len(b.retained))])
 		b.retained = append(b.retained, p[:n]...)
 		if more != nil && !more(n) {
 			return
@@ -144,8 +145,8 @@ func (b *replayBuffer) readAhead(more func(n int) bool) {
 }
 
 // readSource reads the source and records its error. It releases mu meanwhile.
-func (b *replayBuffer) readSource(p []byte) int {
-	b.reading = true
+func (b *replayBuffer) readSource(by *replayReader, p []byte) int {
+	b.reading, b.readBy = true, by
 	b.mu.Unlock()
 	n, err := b.source.Read(p)
 	b.mu.Lock()
@@ -207,7 +208,7 @@ func (r *replayReader) read(p []byte) (int, error) {
 	case b.err != nil:
 		return 0, b.err
 	}
-	n := b.readSource(p)
+	n := b.readSource(r, p)
 	b.raiseLimit(len(b.retained) + n)
 	exceedsLimit := b.current == r && n > 0 && len(b.retained)+n > b.limit
 	if b.overflow || exceedsLimit {

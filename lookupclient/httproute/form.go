@@ -39,23 +39,24 @@ func isOverriddenPost(req *http.Request) bool {
 		strings.EqualFold(req.Header.Get("X-HTTP-Method-Override"), req.Method)
 }
 
-// restoreForm gives req a body with its parsed form again, if the parser has consumed the original.
-// The caller must close the body.
-func restoreForm(req *http.Request) {
+// restoreForm gives req a body with its parsed form again, if the parser has consumed the original, and
+// reports whether it has. The caller must close the body.
+func restoreForm(req *http.Request) bool {
 	mediaType, parameters, _ := mime.ParseMediaType(req.Header.Get("Content-Type"))
 	if !probeConsumed(req, parameters["boundary"]) {
-		return
+		return false
 	}
 	if form := req.MultipartForm; form != nil && mediaType == typeMultipartForm {
 		r, w := io.Pipe()
 		go func() { w.CloseWithError(writeMultipart(w, form, parameters["boundary"])) }()
 		req.Body = r
 		req.ContentLength = -1
-		return
+		return true
 	}
 	text := req.PostForm.Encode() // empty for a malformed multipart form, which the owner rejects too
 	req.Body = io.NopCloser(strings.NewReader(text))
 	req.ContentLength = int64(len(text))
+	return true
 }
 
 // probeConsumed reports whether the start of a form is missing from the body of req. A parser stops

@@ -25,15 +25,48 @@ type localAttempt struct {
 	waiter *route.Waiter // may be nil
 }
 
-// ownsLocally reports whether the request can reach p without the network. f may be nil.
-func (f *forwarding) ownsLocally(p lookupclient.Placement) bool {
-	// A read ahead may fill the trailers at any time, so only a copy of the request can pass them on.
-	if f == nil || f.handler == nil || len(f.in.Trailer) > 0 {
+// isOwner reports whether p names the member at which the request has arrived. f may be nil.
+func (f *forwarding) isOwner(p lookupclient.Placement) bool {
+	if f == nil || f.handler == nil {
 		return false
 	}
 	// Another incarnation at this address may belong to another Member, which only the port leads to.
 	member := f.router.Member
 	return p.Address == member.Address() && p.Incarnation == member.State().Incarnation
+}
+
+// needsHop reports whether the preparations for forwarding cannot be undone. The request then goes
+// through the member's own port, where it starts again like any other.
+func (f *forwarding) needsHop() bool {
+	// A read ahead may fill the trailers at any time, so only a copy of the request can pass them on.
+	if len(f.in.Trailer) > 0 {
+		return true
+	}
+	// Middleware may have changed a deadline that the forwarder has lifted, and net/http cannot read it.
+	server, ok := f.in.Context().Value(http.ServerContextKey).(*http.Server)
+	if !ok {
+		return false
+	}
+	hasLiftedReads := f.subscriber && f.in.ProtoMajor == 2 && f.in.ContentLength != 0
+	return server.WriteTimeout > 0 || (server.ReadTimeout > 0 && hasLiftedReads)
+}
+
+// beginOwnHop keeps the wait for the owner from counting toward the server's WriteTimeout, even if
+// middleware hides the server's writer.
+func (f *forwarding) beginOwnHop() {
+	f.takesOwnHop = true
+	if server, ok := f.in.Context().Value(http.ServerContextKey).(*http.Server); ok && server.WriteTimeout > 0 {
+		f.setWriteDeadline(time.Time{})
+	}
+}
+
+// setWriteDeadline lets the proxy apply the server's WriteTimeout to each write.
+func (f *forwarding) setWriteDeadline(deadline time.Time) {
+	if f.takesOwnHop {
+		route.SetWriteDeadline(f.in.Context(), f.w, deadline)
+	} else {
+		_ = http.NewResponseController(f.w).SetWriteDeadline(deadline)
+	}
 }
 
 // serve runs the handler. Exactly one of the results is not nil, and retry wraps ErrGone. deadline is
@@ -45,6 +78,10 @@ func (l *localAttempt) serve(p lookupclient.Placement, deadline time.Time) (retr
 	}
 	if l.body.replay != nil {
 		req.Body, req.GetBody = plainErrorsBody{req.Body}, nil
+	}
+	req.ContentLength = l.receivedLength
+	if l.hasRestoredForm {
+		req.Body = http.NoBody // the handler has the parsed form
 	}
 
 	to := route.Route{Identity: p.Identity, Epoch: p.Epoch}
@@ -67,14 +104,17 @@ func (l *localAttempt) begin() {
 	l.endStream()
 	if replay := l.body.replay; replay != nil {
 		replay.stopRetaining()
-		if l.in.ProtoMajor == 1 && replay.isReading() {
-			httpproxy.CloseAfterResponse(l.w) // the read ahead may outlast the handler
-		}
 	}
-	// The wait for the owner does not count toward the server's WriteTimeout.
-	ctx := l.in.Context()
-	if server, ok := ctx.Value(http.ServerContextKey).(*http.Server); ok && server.WriteTimeout > 0 {
-		route.SetWriteDeadline(ctx, l.w, time.Now().Add(server.WriteTimeout))
+}
+
+// closeIfReading runs just before the final response begins. A read ahead that is still in flight may
+// outlast the handler, so the connection cannot be reused. l may be nil.
+func (l *localAttempt) closeIfReading() {
+	if l == nil || l.in.ProtoMajor != 1 || l.body.replay == nil {
+		return
+	}
+	if l.body.replay.isReadingAhead() {
+		httpproxy.CloseAfterResponse(l.w)
 	}
 }
 

@@ -26,9 +26,6 @@ type soleMember struct {
 	received  atomic.Int64 // requests at its port
 }
 
-// soleWriteTimeout is the WriteTimeout of its server.
-const soleWriteTimeout = time.Second
-
 func startSoleMember(t *testing.T, kind lookupclient.Kind, serve httproute.HandlerFunc) *soleMember {
 	cluster, network := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute}), raftnodetest.NewNetwork()
 	m := &soleMember{transport: transportOn(network, "m")}
@@ -38,7 +35,7 @@ func startSoleMember(t *testing.T, kind lookupclient.Kind, serve httproute.Handl
 	mux := http.NewServeMux()
 	mux.Handle("/carts/{key}", router.Handler(httproute.PathValue("cart", "key"), serve))
 	mux.Handle("/events/{key}", router.SubscriberHandler(httproute.PathValue("cart", "key"), serve))
-	server := &http.Server{WriteTimeout: soleWriteTimeout, ErrorLog: log.New(io.Discard, "", 0)}
+	server := &http.Server{ErrorLog: log.New(io.Discard, "", 0)}
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		m.received.Add(1)
 		mux.ServeHTTP(w, r)
@@ -81,9 +78,9 @@ func (m *soleMember) wantEcho(t *testing.T, route, key, body string) {
 	}
 }
 
-// loadSlowly outlasts the server's WriteTimeout, and the delay after which a router reads the body itself.
+// loadSlowly outlasts the delay after which a router reads the body itself.
 func loadSlowly(context.Context, *lookupclient.Activation) error {
-	time.Sleep(soleWriteTimeout * 3 / 2)
+	time.Sleep(time.Second)
 	return nil
 }
 
@@ -122,9 +119,6 @@ func TestFirstRequest_FailsLikeTheSecond(t *testing.T) {
 			switch a.Identity.Key {
 			case "panic":
 				panic("a bug")
-			case "late":
-				time.Sleep(2 * soleWriteTimeout)
-				fmt.Fprint(w, "too late")
 			default:
 				_, err := io.ReadAll(r.Body)
 				readErrors <- err
@@ -132,9 +126,6 @@ func TestFirstRequest_FailsLikeTheSecond(t *testing.T) {
 		})
 		if resp, err := m.post("/carts/panic", ""); err != nil || resp.status != http.StatusInternalServerError {
 			t.Errorf("after a panic: got %+v and %v, want status 500", resp, err)
-		}
-		if resp, err := m.post("/carts/late", ""); err == nil {
-			t.Errorf("after the WriteTimeout: got %+v, want no response", resp)
 		}
 
 		conn, err := m.transport.DialContext(t.Context(), "tcp", "m:80")
