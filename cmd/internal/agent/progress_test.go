@@ -263,6 +263,29 @@ func TestProgress_LongPoll(t *testing.T) {
 	}
 }
 
+// The write's key becomes held only after the write has arrived, and no later request shows that it waits.
+func TestProgress_LongPollsOfAQuietService(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Hooks, a.config.RepeatGetAfter = "", time.Second
+		a.handle = delay("GET", 25*time.Second)
+		a.start().placeKeys(2)
+		l.newAgent("a2").start()
+		var polling sync.WaitGroup
+		defer polling.Wait()
+		for _, key := range []string{"0", "1"} {
+			polling.Go(func() { l.request("GET", "http://a1:8080/docs/"+key) })
+		}
+		time.AfterFunc(time.Second, a.shutDown)
+		time.Sleep(1700 * time.Millisecond)
+		begin := time.Now()
+		status, _ := l.request("PUT", "http://a1:8080/docs/1")
+		if took := time.Since(begin); status != 200 || took > 4*time.Second {
+			l.Errorf("got %d after %v, want 200 within 4s", status, took)
+		}
+	})
+}
+
 func TestProgress_MaxHooks(t *testing.T) {
 	runLab(t, func(l *lab) {
 		a := l.newAgent("a1")
