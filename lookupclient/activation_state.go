@@ -301,8 +301,10 @@ func (t *activationTable) checkStopWaits() {
 		if a.state() == stateDeactivating {
 			t.recordAbandoned(a, "Kind.Deactivate", a.kind.DeactivateTimeout)
 			t.onDeactivated(a)
+		} else if t.isCurrent(a) && a.cutStalledDownloads() {
+			w.leaseEnd = t.host.now() + returnTimeMin // a longer wait is safe, and lets their handlers return
 		} else if a.abandonRequests() {
-			t.recordAbandoned(a, "a handler", a.kind.StopTimeout)
+			t.recordAbandoned(a, a.describeLateHandler(), a.kind.StopTimeout)
 			t.onStopped(a)
 		}
 	}

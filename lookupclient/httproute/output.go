@@ -15,8 +15,9 @@ const passedBytesMax = 2048
 // output passes the body of a response to the server. During a turn it holds back all but the
 // start, so that the headers are fixed by the first write, as usual.
 type output struct {
-	w    http.ResponseWriter
-	pace *paceMonitor // nil unless the request takes a turn
+	w        http.ResponseWriter
+	exchange *exchange
+	pace     *paceMonitor // nil unless the request takes a turn
 	// strict rejects writes past Content-Length, as an HTTP/1.1 server does. An HTTP/2 server would
 	// send them, and the forwarder's client would take the truncated body for complete.
 	strict bool
@@ -29,8 +30,9 @@ type output struct {
 	memory  reservation
 }
 
-func newOutput(w http.ResponseWriter, takesTurn, routedOverHTTP2 bool) output {
-	o := output{w: w, holding: takesTurn}
+func newOutput(x *exchange, takesTurn, routedOverHTTP2 bool) output {
+	w := x.w
+	o := output{w: w, exchange: x, holding: takesTurn}
 	if takesTurn {
 		o.pace = &paceMonitor{}
 	}
@@ -47,7 +49,7 @@ func (o *output) isDirect() bool { return o.pace == nil && !o.strict }
 
 func (o *output) Write(p []byte) (int, error) {
 	if o.isDirect() {
-		return o.w.Write(p)
+		return o.writeDirectly(p)
 	}
 	before := o.written
 	if before == 0 {
@@ -71,13 +73,24 @@ func (o *output) Write(p []byte) (int, error) {
 	return n + m, err
 }
 
+// writeDirectly splits only a long write, and none that the server would reject whole.
+func (o *output) writeDirectly(p []byte) (int, error) {
+	if len(p) > paceBytes && int64(len(p)) <= declaredLength(o.w.Header()) {
+		return o.pass(p)
+	}
+	return o.w.Write(p)
+}
+
+// noLimit is a length that no body reaches.
+const noLimit = math.MaxInt64
+
 func declaredLength(header http.Header) int64 {
 	if text := header.Get("Content-Length"); text != "" {
 		if n, err := strconv.ParseUint(text, 10, 63); err == nil {
 			return int64(n)
 		}
 	}
-	return math.MaxInt64
+	return noLimit
 }
 
 // writeExcess neither splits p nor joins it with earlier writes, because the server rejects it whole.
@@ -102,10 +115,11 @@ func (o *output) hold(p []byte) (int, error) {
 	if err := o.send(); err != nil {
 		return 0, err
 	}
+	o.exchange.recordProgress()
 	return o.pass(p)
 }
 
-// pass writes p in parts, so that the monitor sees the client's progress.
+// pass writes p in parts, so that the client's progress shows.
 func (o *output) pass(p []byte) (written int, _ error) {
 	for {
 		part := p[written:min(len(p), written+paceBytes)]
@@ -117,6 +131,7 @@ func (o *output) pass(p []byte) (written int, _ error) {
 		if written == len(p) {
 			return written, nil
 		}
+		o.exchange.recordProgress()
 	}
 }
 

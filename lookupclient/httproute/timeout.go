@@ -45,6 +45,9 @@ func (x *exchange) Cut() {
 func (x *exchange) ForceCut() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if x.endRenewals() {
+		return true
+	}
 	isBlocked := x.writing > 0 && x.isHidden
 	if !isBlocked || x.isForced || !route.HasServerWriter(x.in.Context()) {
 		return false

@@ -32,7 +32,7 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 }
 
 func (w *responseWriter) WriteString(s string) (int, error) {
-	if !w.exchange.response.isDirect() {
+	if !w.exchange.response.isDirect() || len(s) > paceBytes {
 		return w.Write([]byte(s))
 	}
 	if err := w.exchange.beginWrite(); err != nil {
@@ -55,7 +55,7 @@ func (w *responseWriter) ReadFrom(r io.Reader) (int64, error) {
 		return 0, err
 	}
 	defer x.endWrite()
-	return io.Copy(x.w, r)
+	return x.copyToClient(r)
 }
 
 // fullWriter has every optional method, so that a [HandlerFunc] can assert it without a check. If the

@@ -1,0 +1,250 @@
+package service_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/service"
+	"github.com/berth/berth/placement"
+)
+
+// album is longer than a turn's buffer. At a steady pace, it takes longer than all timeouts together.
+var album = make([]byte, 20<<20)
+
+const (
+	albumStep  = 128 << 10
+	albumPause = 200 * time.Millisecond // after each step
+)
+
+// albumStyles are the ways in which a handler can send the album, which is also in a file.
+var albumStyles = map[string]func(w http.ResponseWriter, req *http.Request, file string){
+	"loop": func(w http.ResponseWriter, _ *http.Request, _ string) {
+		for part := range slices.Chunk(album, 32<<10) {
+			if _, err := w.Write(part); err != nil {
+				return
+			}
+		}
+	},
+	"one Write":   func(w http.ResponseWriter, _ *http.Request, _ string) { _, _ = w.Write(album) },
+	"WriteString": func(w http.ResponseWriter, _ *http.Request, _ string) { _, _ = io.WriteString(w, string(album)) },
+	"ServeContent": func(w http.ResponseWriter, req *http.Request, _ string) {
+		http.ServeContent(w, req, "album.zip", time.Time{}, bytes.NewReader(album))
+	},
+	"ServeFile": func(w http.ResponseWriter, req *http.Request, file string) { http.ServeFile(w, req, file) },
+	"pauses": func(w http.ResponseWriter, _ *http.Request, _ string) {
+		for part := range slices.Chunk(album, 5*albumStep) {
+			if _, err := w.Write(part); err != nil {
+				return
+			}
+			time.Sleep(7 * albumPause)
+		}
+	},
+	"slow source": func(w http.ResponseWriter, _ *http.Request, _ string) {
+		_, _ = io.Copy(w, io.LimitReader(&slowSource{}, int64(len(album))))
+	},
+}
+
+// slowSource is endless, and pauses for longer than a write may block.
+type slowSource struct{ sincePause int }
+
+func (s *slowSource) Read(p []byte) (int, error) {
+	if s.sincePause += len(p); s.sincePause > 5*albumStep {
+		s.sincePause = 0
+		time.Sleep(7 * albumPause)
+	}
+	return len(p), nil
+}
+
+// copyingWriter hides the server's writer, but passes on ReadFrom, as the access logs of some frameworks do.
+type copyingWriter struct{ http.ResponseWriter }
+
+func (w copyingWriter) ReadFrom(r io.Reader) (int64, error) { return io.Copy(w.ResponseWriter, r) }
+
+var albumMiddleware = map[string]func(http.Handler) http.Handler{
+	"none":  nil,
+	"hides": hideWriter,
+	"hides and copies": func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { next.ServeHTTP(copyingWriter{w}, req) })
+	},
+}
+
+// albumService is one process that serves the album under every key. A key saves when it stops.
+type albumService struct {
+	*fleet
+	saves, losses atomic.Int64
+	hasNamedCause atomic.Bool // the log blames a response for an abandoned stop
+}
+
+// Write receives the service's log.
+func (a *albumService) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("still sending a response")) {
+		a.hasNamedCause.Store(true)
+	}
+	return len(line), nil
+}
+
+func startAlbumService(t *testing.T, kind lookupclient.Kind, middleware, file string) *albumService {
+	a := &albumService{fleet: newFleet(t, false)}
+	kind.StopTimeout = smallStopTimeout
+	kind.Deactivate = func(_ *lookupclient.Activation, d lookupclient.Deactivation) {
+		if d.MaySave {
+			a.saves.Add(1)
+		} else {
+			a.losses.Add(1)
+		}
+	}
+	a.configure = func(s *service.Service) {
+		s.Client.Logger = slog.New(slog.NewTextHandler(a, nil))
+		s.OnArrival = albumMiddleware[middleware]
+		s.Server.Protocols = new(http.Protocols)
+		s.Server.Protocols.SetHTTP1(true)
+		s.Server.Protocols.SetUnencryptedHTTP2(true)
+		s.Host("album", kind)
+		s.Handle("POST /albums/{key}", "album", func(http.ResponseWriter, *http.Request, *lookupclient.Activation) {})
+		s.Handle("GET /albums/{key}", "album", func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
+			albumStyles[a.Identity.Key](w, req, file)
+		})
+	}
+	a.start("w1")
+	return a
+}
+
+func writeAlbum(t *testing.T) (file string) {
+	file = filepath.Join(t.TempDir(), "album.zip")
+	if err := os.WriteFile(file, album, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+func albumPath(style string) string { return "/albums/" + strings.ReplaceAll(style, " ", "%20") }
+
+// open begins a download from the key that is named after the style.
+func (a *albumService) open(style string, isHTTP2 bool) io.Reader {
+	transport := a.newTransport("users")
+	transport.Protocols = new(http.Protocols)
+	transport.Protocols.SetHTTP1(!isHTTP2)
+	transport.Protocols.SetUnencryptedHTTP2(isHTTP2)
+	transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
+	resp := must((&http.Client{Transport: transport}).Get("http://w1:80" + albumPath(style)))
+	a.t.Cleanup(func() {
+		_ = resp.Body.Close()
+		transport.CloseIdleConnections()
+	})
+	return resp.Body
+}
+
+// stopKey stops the key that is named after the style, and returns once that has had enough time.
+func (a *albumService) stopKey(style string) {
+	client, id := a.cluster.Client(), placement.Identity{Kind: "album", Key: style}
+	a.tasks.Go(func() { _ = client.Remove(a.t.Context(), id, 0, nil) })
+	time.Sleep(fleetLease + 3*smallStopTimeout)
+}
+
+// readAlbum reads at a steady pace until the body ends, and reports whether it was complete.
+func readAlbum(body io.Reader) bool {
+	for total := 0; total < len(album); total += albumStep {
+		if _, err := io.CopyN(io.Discard, body, albumStep); err != nil {
+			return false
+		}
+		time.Sleep(albumPause)
+	}
+	return true
+}
+
+// forEachDownload runs a test for each middleware and version of HTTP.
+func forEachDownload(t *testing.T, test func(t *testing.T, middleware string, isHTTP2 bool)) {
+	for middleware := range albumMiddleware {
+		for _, isHTTP2 := range []bool{false, true} {
+			t.Run(fmt.Sprint(middleware, "/HTTP2=", isHTTP2), func(t *testing.T) {
+				if testing.Short() && (isHTTP2 || middleware != "hides") {
+					t.Skip("slow under the race detector")
+				}
+				synctest.Test(t, func(t *testing.T) { test(t, middleware, isHTTP2) })
+			})
+		}
+	}
+}
+
+func TestHandlerTimeout_SteadyDownloadContinuesHoweverItIsWritten(t *testing.T) {
+	file := writeAlbum(t)
+	for _, isSerial := range []bool{false, true} {
+		t.Run(fmt.Sprint("serial=", isSerial), func(t *testing.T) {
+			forEachDownload(t, func(t *testing.T, middleware string, isHTTP2 bool) {
+				a := startAlbumService(t, lookupclient.Kind{HandlerTimeout: smallTimeout, Serial: isSerial}, middleware, file)
+				for style := range albumStyles {
+					if isSerial && (style == "pauses" || style == "slow source") {
+						continue // the turn's buffer would take all writes until the timeout, as of code that is stuck
+					}
+					if !readAlbum(a.open(style, isHTTP2)) {
+						t.Errorf("%s: the download was cut", style)
+					}
+				}
+				if stops := a.saves.Load() + a.losses.Load(); stops != 0 {
+					t.Errorf("got %d stops, want none", stops)
+				}
+			})
+		})
+	}
+}
+
+// A request that waits for the turn ends a long write, and not the activation.
+func TestHandlerTimeout_LongWriteYieldsItsTurn(t *testing.T) {
+	forEachDownload(t, func(t *testing.T, middleware string, isHTTP2 bool) {
+		kind := lookupclient.Kind{HandlerTimeout: smallTimeout, Serial: true, QueueTimeout: time.Minute}
+		a := startAlbumService(t, kind, middleware, "")
+		body := a.open("one Write", isHTTP2)
+		a.tasks.Go(func() { readAlbum(body) })
+		got := a.sendTo("w1", http.MethodPost, albumPath("one Write"), nil)
+		if stops := a.saves.Load() + a.losses.Load(); got != "200 " || stops != 0 {
+			t.Errorf("got %q after %d stops, want 200, and no stop", got, stops)
+		}
+	})
+}
+
+func TestStop_StalledDownloadKeepsTheState(t *testing.T) {
+	file := writeAlbum(t)
+	forEachDownload(t, func(t *testing.T, middleware string, isHTTP2 bool) {
+		a := startAlbumService(t, lookupclient.Kind{}, middleware, file)
+		for style := range albumStyles {
+			a.open(style, isHTTP2)
+			a.stopKey(style)
+			if saves := a.saves.Swap(0); saves != 1 {
+				t.Errorf("%s: got %d saves, want 1", style, saves)
+			}
+		}
+	})
+}
+
+// Only middleware that hides the writer lets a long write outlast a stop.
+func TestStop_SteadyDownload(t *testing.T) {
+	forEachDownload(t, func(t *testing.T, middleware string, isHTTP2 bool) {
+		a := startAlbumService(t, lookupclient.Kind{}, middleware, "")
+		body := a.open("one Write", isHTTP2)
+		isComplete := make(chan bool, 1)
+		a.tasks.Go(func() { isComplete <- readAlbum(body) })
+		a.stopKey("one Write")
+
+		type result struct{ isComplete, isSaved, hasNamedCause bool }
+		got := result{<-isComplete, a.saves.Load() == 1, a.hasNamedCause.Load()}
+		want := result{isComplete: true, hasNamedCause: true}
+		if middleware == "none" {
+			want = result{isSaved: true}
+		}
+		if got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	})
+}
