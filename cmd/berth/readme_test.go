@@ -54,6 +54,18 @@ func TestReadme_Session(t *testing.T) {
 	}
 }
 
+// A newcomer sees both commands without scrolling.
+func TestReadme_OpensWithDemoAndTest(t *testing.T) {
+	const screenLines = 30
+	lines := strings.SplitAfter(readme(t), "\n")
+	screen := strings.Join(lines[:screenLines], "")
+	for _, target := range []string{"demo", "test"} {
+		if !regexp.MustCompile(`(?m)^make ` + target + `( |$)`).MatchString(screen) {
+			t.Errorf("the first %d lines of the README lack the command make %s", screenLines, target)
+		}
+	}
+}
+
 func fetch(t *testing.T, url string) string {
 	t.Helper()
 	resp, err := http.Get(url)
