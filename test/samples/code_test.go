@@ -116,9 +116,8 @@ func LimitLoad(s *service.Service) {
 }
 
 // SkipTheHop is in docs/service.md.
-func SkipTheHop(s *service.Service, kind *lookupclient.Kind) {
+func SkipTheHop(s *service.Service) {
 	s.OwnerHints = true
-	kind.MaxQueued = s.MaxInFlight / 2 // all requests for a busy key now arrive at its owner
 }
 
 // LimitIdle is in docs/members.md.
