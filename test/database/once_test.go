@@ -276,6 +276,12 @@ func TestOnce_NoTemporaryTableOrLockOnMariaDB(t *testing.T) {
 			t.Errorf("key %s: %s has risen by %d, want 0", tt.key, tt.counter, got)
 		}
 	}
+
+	before := countTables("Created_tmp_disk_tables")
+	o.mustBatch([]string{"old1", "old2", "new1", "new2"}) // one lookup for all
+	if got := countTables("Created_tmp_disk_tables") - before; got != 0 {
+		t.Errorf("a batch has created %d tables on disk, want 0", got)
+	}
 }
 
 func TestOnce_ErrorsChangeNothing(t *testing.T) {
