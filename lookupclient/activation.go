@@ -69,6 +69,7 @@ type Activation struct {
 	owner        atomic.Bool                  // true from the confirmation until the release or a revocation
 	kept         atomic.Bool                  // see Kept
 	served       atomic.Bool                  // a handler has succeeded
+	uses         recentUses                   // empty without MemberConfig.HandOver
 
 	// mayHaveDeadline indicates that the kind's State has loaded a value. It does not change after
 	// Kind.Activate.

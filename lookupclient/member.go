@@ -47,6 +47,16 @@ type MemberConfig struct {
 	// LingerKept lets always-on activations run during Linger too. They never finish, so call
 	// [Member.EndLinger] once the others have.
 	LingerKept bool
+	// HandOver is how long Leave may take, after Linger, to start its busy identities on other members. It
+	// moves them in waves, ahead of their requests, and serves the rest meanwhile. With zero, the next
+	// request for each identity places it. The last save can be this much later, so add it to the
+	// process's grace period. 10s suits most services; the maximum is [LingerMax].
+	//
+	// An identity is busy if it has a subscriber, or was used twice in the last minute, a second apart.
+	// Kinds that have a capacity, prefer local members or settle on placement are not handed over.
+	// Leave stops the rest as usual. It does so early if the cluster or the other members are in trouble,
+	// or if the remaining calls of [Kind.Deactivate] would need over a third of the lease.
+	HandOver time.Duration
 	// Load, if not nil, returns how busy the member is, for the kinds that the leader rebalances.
 	// All members must use the same unit, such as requests per second or bytes of state. The default
 	// is the number of placements.
@@ -102,7 +112,10 @@ func (c *MemberConfig) validate() error {
 			return fmt.Errorf("kind %s: %w", name, err)
 		}
 	}
-	return checkRange("Linger", c.Linger, kindTimeoutMin, LingerMax)
+	return errors.Join(
+		checkRange("Linger", c.Linger, kindTimeoutMin, LingerMax),
+		checkRange("HandOver", c.HandOver, kindTimeoutMin, LingerMax),
+	)
 }
 
 // Member hosts activations for a cluster. It joins, renews its lease, and starts and stops
@@ -183,7 +196,12 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	x.ctx, x.cancel = context.WithCancelCause(ctxlog.With(context.Background(), c.loggerOrDefault))
 	x.deadlocks = deadlock.NewReporter(x.ctx, apiv1.NewMembersClient(c.conn))
 	x.loop = newMemberLoop(x)
-	x.table = newActivationTable(newActivationHost(x, x.loop.alarms), config.Kinds, x.loop.send)
+	kinds := config.Kinds
+	if config.HandOver != 0 {
+		x.loop.handOver = &handOver{loop: x.loop}
+		kinds = x.loop.handOver.saves.measure(kinds)
+	}
+	x.table = newActivationTable(newActivationHost(x, x.loop.alarms), kinds, x.loop.send)
 	x.loop.table = x.table
 	x.table.reports.DelayEnd = x.loop.alarms.hasOpenResult
 	x.loop.recorder = recorder
@@ -259,6 +277,9 @@ func (m *Member) Err() error {
 // through [Activation.Stop] or [Kind.IdleTimeout], or until Linger has passed. If ctx has a deadline,
 // this wait ends early enough to stop the rest. [Member.EndLinger] ends it immediately. Within the
 // same limits, Leave then waits for the streams that the member's HTTP routers relay.
+//
+// With [MemberConfig.HandOver], the member then moves its busy identities ahead of their requests. A
+// deadline and EndLinger end that in the same way. Leave logs how many it has moved, and why it ended.
 //
 // If ctx is done first, the member stops as in [Member.Close], which cancels any saves in progress,
 // and Leave returns a [*LeaveError] that lists the remaining identities. They

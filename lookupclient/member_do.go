@@ -70,6 +70,9 @@ func (m *Member) Do(
 	if err != nil {
 		return err
 	}
+	if m.config.HandOver != 0 {
+		a.uses.add(m.config.Now())
+	}
 	m.busy.Observe(id)
 	m.loop.requestCounts.Observe(a.Identity) // id may refer to the memory of a request
 	return a.serve(ctx, modeCall, handler)

@@ -46,12 +46,17 @@ func (t *activationTable) failIfSick(p reports.Key, kind *hostedKind) bool {
 	return true
 }
 
+// kindSettings returns the cluster's settings of the kinds that m hosts.
+func (m *Member) kindSettings(ctx context.Context) ([]KindInfo, error) {
+	kinds, err := m.client.Kinds(ctx)
+	return slices.DeleteFunc(kinds, func(k KindInfo) bool { return m.table.kinds[k.Name] == nil }), err
+}
+
 func (c checkedMember) Peers(ctx context.Context) (peers []healthcheck.Peer, _ error) {
-	kinds, err := c.m.client.Kinds(ctx)
+	kinds, err := c.m.kindSettings(ctx)
 	if err != nil {
 		return nil, err
 	}
-	kinds = slices.DeleteFunc(kinds, func(k KindInfo) bool { return c.m.table.kinds[k.Name] == nil })
 	err = c.m.client.visitMembers(ctx, func(m *apiv1.Member) {
 		peer := healthcheck.Peer{Name: placement.MemberID(m.Name), Address: m.Address, Kinds: eligibleKinds(m, kinds)}
 		if peer.Name != c.Name() && len(peer.Kinds) > 0 {

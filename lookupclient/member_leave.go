@@ -117,8 +117,8 @@ func (x *leaveOp) finish(err error) {
 // LingerMax is the maximum of [MemberConfig.Linger].
 const LingerMax = 24 * time.Hour
 
-// EndLinger ends the wait of [MemberConfig.Linger], so that Leave stops the remaining activations
-// gracefully now. If Leave has not been called yet, it will not wait. EndLinger does not block.
+// EndLinger ends the wait of [MemberConfig.Linger] and any hand-over, so that Leave stops the remaining
+// activations gracefully now. If Leave has not been called yet, it will not wait. EndLinger does not block.
 func (m *Member) EndLinger() { m.endLingerRequested.Store(true) }
 
 // keptScanInterval is how often a lingering member searches for always-on activations. An identity
@@ -153,29 +153,38 @@ func newLinger(x *leaveOp, limit time.Duration, kinds map[string]Kind) *linger {
 	return g
 }
 
-// expired reports whether the member must begin to stop its n activations, at rate per second.
-func (g *linger) expired(now time.Time, n int, rate uint32) bool {
-	var pacing time.Duration
-	if rate != 0 {
-		pacing = time.Duration(n) * time.Second / time.Duration(rate)
+// pacing returns how long n stops take at a LeaveRate.
+func pacing(n int, rate uint32) time.Duration {
+	if rate == 0 {
+		return 0
 	}
-	deadlineNear := !g.stopBy.IsZero() && !now.Add(pacing).Before(g.stopBy)
-	return deadlineNear || !now.Before(g.until)
+	return time.Duration(n) * time.Second / time.Duration(rate)
+}
+
+// isDeadlineNear reports whether the member must begin to stop its activations, if that takes so long.
+func (g *linger) isDeadlineNear(now time.Time, takes time.Duration) bool {
+	return !g.stopBy.IsZero() && !now.Add(takes).Before(g.stopBy)
+}
+
+func (l *memberLoop) isLingerInterrupted() bool {
+	return l.leave.ctx.Err() != nil || l.m.endLingerRequested.Load()
 }
 
 // lingerStep ends the linger if it is time. Otherwise it requests the cordon, and stops always-on
 // activations, which never finish by themselves.
 func (l *memberLoop) lingerStep() {
 	g, now := l.linger, time.Now()
+	hasPassed := !now.Before(g.until)
+	if hasPassed && l.handOver != nil {
+		l.handOverStep(now)
+		return
+	}
 	n := l.table.counts().activations
-	interrupted := l.leave.ctx.Err() != nil || l.m.endLingerRequested.Load()
-	if n == 0 || interrupted || g.expired(now, n, l.m.config.LeaveRate) {
+	if n == 0 || hasPassed || l.isLingerInterrupted() || g.isDeadlineNear(now, pacing(n, l.m.config.LeaveRate)) {
 		l.endLinger()
 		return
 	}
-	if !g.cordoned && l.stream != nil {
-		l.requestCordon(now)
-	}
+	l.requestCordon(now)
 	scanDue := len(l.leave.queue) == 0 && !now.Before(g.nextScan)
 	if scanDue && !l.m.config.LingerKept {
 		l.leave.enqueue(l.table.kept(), l.m.config.Now())
@@ -184,9 +193,22 @@ func (l *memberLoop) lingerStep() {
 	l.stopSome(l.leave)
 }
 
+// handOverStep replaces lingerStep once MemberConfig.Linger has passed. Always-on activations now wait
+// for the end, so that the waves have LeaveRate to themselves.
+func (l *memberLoop) handOverStep(now time.Time) {
+	if l.handOver.step(now) {
+		l.requestCordon(now)
+	} else {
+		l.endLinger()
+	}
+}
+
 // requestCordon sends Cordon until a leader accepts it. A later leader may be newer than this one.
 func (l *memberLoop) requestCordon(now time.Time) {
 	g := l.linger
+	if g.cordoned || l.stream == nil {
+		return
+	}
 	if g.stream != l.stream {
 		g.stream, g.requested = l.stream, now
 	}

@@ -51,8 +51,9 @@ type memberLoop struct {
 	declarations []*declaration        // those that wait for the leader
 	recorder     runRecorder           // lets other processes see that this one has exited
 
-	leave  *leaveOp // set from memberLingering on
-	linger *linger  // set in memberLingering
+	leave    *leaveOp  // set from memberLingering on
+	linger   *linger   // set in memberLingering
+	handOver *handOver // nil without MemberConfig.HandOver
 
 	requestCounts busiest.Requests // Member.Do also uses it, from any goroutine
 }

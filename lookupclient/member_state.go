@@ -30,8 +30,8 @@ import (
 //
 // Close, finishLeave, a permanent error and a lost lease with NoRejoin end that context. The linger
 // ends when no activation is left, at EndLinger, near the deadline of Leave, or after
-// MemberConfig.Linger, which may be zero. The stream to the leader is no part of the state: a
-// member that is disconnected keeps serving until its lease expires.
+// MemberConfig.Linger, which may be zero, and the hand-over, if any. The stream to the leader is no
+// part of the state: a member that is disconnected keeps serving until its lease expires.
 //
 // A lease is lost in these steps:
 //
@@ -182,6 +182,9 @@ func (l *memberLoop) beginLeave(x *leaveOp) {
 // endLinger makes a lingering member stop everything. It does nothing in any other state.
 func (l *memberLoop) endLinger() {
 	if l.state == memberLingering {
+		if l.handOver != nil {
+			l.handOver.end()
+		}
 		l.state, l.linger = memberDraining, nil
 		l.leave.enqueue(l.table.beginDrain(), l.m.config.Now())
 	}

@@ -29,9 +29,9 @@ const (
 // It then fails /readyz, releases the identities, keeps forwarding requests for ShutdownDelay, ends
 // relayed streams, stops the server, and returns nil. A second signal ends the process.
 //
-// Joining may take 30s, and stopping 30s more than Member.Linger and ShutdownDelay. Run returns an
-// error after those times, if the server fails, or if the member stops by itself. For invalid settings,
-// the error is [lookupclient.ErrInvalid]. Like [http.ServeMux], Run panics if a pattern is malformed.
+// Joining may take 30s, and stopping 30s more than Member.Linger, Member.HandOver and ShutdownDelay. Run
+// returns an error after those times, if the server fails, or if the member stops by itself. For invalid
+// settings, the error is [lookupclient.ErrInvalid]. Like [http.ServeMux], Run panics if a pattern is malformed.
 func (s *Service) Run(ctx context.Context) error {
 	if s.started.Swap(true) {
 		return fmt.Errorf("%w: a Service can run only once", lookupclient.ErrInvalid)
@@ -160,7 +160,7 @@ func (s *Service) serveRequests(running context.Context, p *ports, trust *peertl
 
 // stop shuts the process down gracefully. It forwards requests until the last step.
 func (s *Service) stop(ctx context.Context, p *ports, delay time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, s.Member.Linger+delay+stopTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.Member.Linger+s.Member.HandOver+delay+stopTimeout)
 	defer cancel()
 	router := s.Router()
 	leaveErr := leave(ctx, router.Member)
