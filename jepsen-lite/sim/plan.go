@@ -50,6 +50,8 @@ type Plan struct {
 	Counters, Unclaimed bool
 	// Timers adds identities that set alarms to the workload.
 	Timers bool
+	// HandOver is the members' [lookupclient.MemberConfig.HandOver]. It needs Counters.
+	HandOver time.Duration
 	// balanced lists the kinds that have the strategy balanced, and are rebalanced by requests.
 	balanced []string
 	// Incident is what a fault of kind Incident stages.

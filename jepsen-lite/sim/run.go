@@ -43,10 +43,11 @@ type Outcome struct {
 	Lived   time.Duration
 	Slowest Wait
 
-	events  []history.Event
-	err     error                     // an error in the test itself
-	logs    map[string][]replay.Entry // Raft logs by server name
-	logsErr error                     // why the logs could not be read
+	handedOver int64
+	events     []history.Event
+	err        error                     // an error in the test itself
+	logs       map[string][]replay.Entry // Raft logs by server name
+	logsErr    error                     // why the logs could not be read
 }
 
 // Wait is how long it took for a condition to hold.
@@ -96,6 +97,7 @@ func Run(t *testing.T, p Plan) *Outcome {
 		}})
 		w.run()
 		out.Lived = time.Duration(w.journal.now())
+		out.handedOver = w.handedOver.Load()
 		w.phase(history.PhaseTeardown)
 		// A buggy cluster may never shut down. The panic is then the only report of its violations.
 		stuck := time.AfterFunc(shutdownTimeout, func() {

@@ -42,6 +42,7 @@ type world struct {
 	selfActivated atomic.Bool                 // a member has activated an identity by itself after healing
 	callers       *callerGroup
 	streams       atomic.Uint64 // number of watch streams opened
+	handedOver    atomic.Int64  // identities that leaving members have placed
 
 	mu          sync.Mutex                             // guards the fields below
 	networkRand *rand.Rand                             // draws message delays
@@ -225,7 +226,11 @@ func (w *world) messageDelay(from, to string, bytes int) time.Duration {
 
 // client opens a client on host. It uses only the given servers, or all if none are given.
 func (w *world) client(host string, servers ...string) *lookupclient.Client {
-	c, err := lookupclient.Open(w.clientConfig(host, servers...))
+	return mustOpen(w.clientConfig(host, servers...))
+}
+
+func mustOpen(config lookupclient.Config) *lookupclient.Client {
+	c, err := lookupclient.Open(config)
 	if err != nil {
 		panic(err) // the addresses are valid
 	}
@@ -250,10 +255,10 @@ func (w *world) clientConfig(host string, servers ...string) lookupclient.Config
 
 // join joins a member to the cluster, retrying until it succeeds.
 func (w *world) join(name string) *member {
-	m := &member{client: w.client(name)}
+	m := &member{client: w.memberClient(name)}
 	config := lookupclient.MemberConfig{
 		Name: placement.MemberID(name), Address: name + ":1", Kinds: map[string]lookupclient.Kind{},
-		Now: w.clock(name, name),
+		Now: w.clock(name, name), HandOver: w.HandOver,
 	}
 	for _, kind := range kinds {
 		config.Kinds[kind] = lookupclient.Kind{Run: func(a *lookupclient.Activation) { w.runActivation(name, a) }}
@@ -264,6 +269,9 @@ func (w *world) join(name string) *member {
 	if w.Counters {
 		m.counters = &workload.CounterHost{Name: name, Database: w.counters, Journal: w.journal, Unclaimed: w.Unclaimed}
 		m.counters.AddKinds(config.Kinds)
+	}
+	if w.HandOver != 0 {
+		config.Kinds[history.CounterKind] = w.withSubscribers(name, config.Kinds[history.CounterKind])
 	}
 	if w.stage != nil {
 		config.Kinds[incident.JobKind] = incident.Host(name, w.stage)
