@@ -1,10 +1,13 @@
 package lookupclient_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log"
+	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,15 +15,12 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/fence"
-	"github.com/berth/berth/lookupclient/internal/examplecluster"
 	"github.com/berth/berth/placement"
 )
 
-// A process hosts carts, and a request is routed to the owner of one.
+// A process hosts baskets, and a request is routed to the owner of one.
 func Example() {
-	servers, stop := examplecluster.Start()
-	defer stop()
-
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
 		log.Fatal(err)
@@ -28,9 +28,9 @@ func Example() {
 	defer client.Close()
 	ctx := context.Background()
 
-	// A new owner claims a cart as it loads it, so no earlier owner can write afterwards.
+	// A new owner claims a basket as it loads it, so no earlier owner can write afterwards.
 	store := fence.NewStore[[]string](1000) // in production, SQL or Redis through package fence
-	carts := &lookupclient.State[[]string]{
+	baskets := &lookupclient.State[[]string]{
 		Claim: func(_ context.Context, id placement.Identity, epoch placement.Epoch) ([]string, error) {
 			return store.Claim(id.Key, epoch)
 		},
@@ -39,24 +39,24 @@ func Example() {
 		},
 	}
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
-		Name: "shop-1", Address: "10.0.0.7:8080",
-		Kinds: map[string]lookupclient.Kind{"cart": carts.Kind(lookupclient.Kind{})},
+		Name: "baskets-1", Address: "10.0.0.7:8080",
+		Kinds: map[string]lookupclient.Kind{"basket": baskets.Kind(lookupclient.Kind{})},
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
 
-	// The owner runs one handler at a time for each cart, and a move waits for it.
+	// The owner runs one handler at a time for each basket, and a move waits for it.
 	addApples := func(ctx context.Context, a *lookupclient.Activation) error {
-		items, err := carts.Get(a)
+		items, err := baskets.Get(a)
 		if err != nil {
 			return err
 		}
-		return carts.Set(ctx, a, append(items, "apples"))
+		return baskets.Set(ctx, a, append(items, "apples"))
 	}
 
-	// Any process can call a cart's owner. Reach places the cart if it has none.
-	id := placement.Identity{Kind: "cart", Key: "42"}
+	// Any process can call a basket's owner. Reach places the basket if it has none.
+	id := placement.Identity{Kind: "basket", Key: "42"}
 	err = client.Reach(ctx, id, func(ctx context.Context, p lookupclient.Placement) error {
 		return member.Do(ctx, id, p.Epoch, addApples) // over a network, use httproute or grpcroute
 	})
@@ -71,21 +71,20 @@ func Example() {
 	fmt.Println(found.Member, "at", found.Address, "owns", id)
 	fmt.Println(store.Claim(id.Key, found.Epoch))
 
-	if err := member.Leave(ctx); err != nil { // releases its carts without waiting for the lease
+	if err := member.Leave(ctx); err != nil { // releases its baskets without waiting for the lease
 		log.Fatal(err)
 	}
 	_, err = client.Lookup(ctx, id)
 	fmt.Println("free again:", errors.Is(err, lookupclient.ErrNotPlaced))
 	// Output:
-	// shop-1 at 10.0.0.7:8080 owns cart/42
+	// baskets-1 at 10.0.0.7:8080 owns basket/42
 	// [apples] <nil>
 	// free again: true
 }
 
-// A process joins the cluster to host carts, and leaves when it shuts down.
+// A process joins the cluster to host orders, and leaves when it shuts down.
 func ExampleClient_Join() {
-	servers, stop := examplecluster.Start()
-	defer stop()
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
 		log.Fatal(err)
@@ -94,8 +93,8 @@ func ExampleClient_Join() {
 	ctx := context.Background()
 
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
-		Name: "shop-1", Address: "10.0.0.7:8080",
-		Kinds: map[string]lookupclient.Kind{"cart": {
+		Name: "orders-1", Address: "10.0.0.7:8080",
+		Kinds: map[string]lookupclient.Kind{"order": {
 			Activate: func(_ context.Context, a *lookupclient.Activation) error {
 				fmt.Println("claim and load", a.Identity) // with a.Epoch: see package fence
 				return nil
@@ -110,20 +109,19 @@ func ExampleClient_Join() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	err = client.Reach(ctx, placement.Identity{Kind: "cart", Key: "42"}, func(ctx context.Context, p lookupclient.Placement) error {
+	err = client.Reach(ctx, placement.Identity{Kind: "order", Key: "42"}, func(ctx context.Context, p lookupclient.Placement) error {
 		return member.Do(ctx, p.Identity, p.Epoch, func(context.Context, *lookupclient.Activation) error { return nil })
 	})
 	fmt.Println(errors.Join(err, member.Leave(ctx)))
 	// Output:
-	// claim and load cart/42
-	// save cart/42
+	// claim and load order/42
+	// save order/42
 	// <nil>
 }
 
 // An owner serves a request only under the epoch that the caller got from the cluster.
 func ExampleMember_Do() {
-	servers, stop := examplecluster.Start()
-	defer stop()
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
 		log.Fatal(err)
@@ -131,13 +129,13 @@ func ExampleMember_Do() {
 	defer client.Close()
 	ctx := context.Background()
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
-		Name: "shop-1", Address: "10.0.0.7:8080", Kinds: map[string]lookupclient.Kind{"cart": {Serial: true}},
+		Name: "invoices-1", Address: "10.0.0.7:8080", Kinds: map[string]lookupclient.Kind{"invoice": {Serial: true}},
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer member.Close()
-	p, err := client.Resolve(ctx, placement.Identity{Kind: "cart", Key: "42"})
+	defer member.Leave(ctx)
+	p, err := client.Resolve(ctx, placement.Identity{Kind: "invoice", Key: "42"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -152,7 +150,7 @@ func ExampleMember_Do() {
 		}
 	}
 	// Output:
-	// serving cart/42
+	// serving invoice/42
 	// not handled: the caller must look up the owner again
 }
 
@@ -187,8 +185,7 @@ func ExampleState_Batch() {
 		return nil
 	}
 
-	servers, stop := examplecluster.Start()
-	defer stop()
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
 		log.Fatal(err)
@@ -202,7 +199,7 @@ func ExampleState_Batch() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer member.Close()
+	defer member.Leave(ctx)
 	p, err := client.Resolve(ctx, placement.Identity{Kind: "show", Key: "42"})
 	if err != nil {
 		log.Fatal(err)
@@ -227,19 +224,19 @@ func ExampleState_Batch() {
 // Background work checks the lease right before it writes to a resource, and sends its epoch with
 // the write. Requests run in [lookupclient.Member.Do] instead.
 func ExampleActivation_Check() {
-	servers, stop := examplecluster.Start()
-	defer stop()
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer client.Close()
+	ctx := context.Background()
 
 	write := func(epoch placement.Epoch, what string) { fmt.Println("writes with an epoch:", epoch > 0, what) }
 	wrote := make(chan struct{})
-	member, err := client.Join(context.Background(), lookupclient.MemberConfig{
-		Name: "shop-1", Address: "10.0.0.7:8080",
-		Kinds: map[string]lookupclient.Kind{"cart": {Run: func(a *lookupclient.Activation) {
+	member, err := client.Join(ctx, lookupclient.MemberConfig{
+		Name: "shipments-1", Address: "10.0.0.7:8080",
+		Kinds: map[string]lookupclient.Kind{"shipment": {Run: func(a *lookupclient.Activation) {
 			if a.Check() == nil { // the process may have been paused
 				write(a.Epoch, "three apples") // the resource rejects epochs smaller than one it has seen
 			}
@@ -250,8 +247,8 @@ func ExampleActivation_Check() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer member.Close()
-	if _, _, err := client.Place(context.Background(), placement.Identity{Kind: "cart", Key: "42"}); err != nil {
+	defer member.Leave(ctx)
+	if _, _, err := client.Place(ctx, placement.Identity{Kind: "shipment", Key: "42"}); err != nil {
 		log.Fatal(err)
 	}
 	<-wrote
@@ -262,8 +259,7 @@ func ExampleActivation_Check() {
 // Only one process at a time writes the report. The resource rejects tokens that are smaller than
 // one it has seen.
 func ExampleSession_Acquire() {
-	servers, stop := examplecluster.Start()
-	defer stop()
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
 		log.Fatal(err)
@@ -303,24 +299,23 @@ func ExampleSession_Acquire() {
 
 // A program tracks all owners by reading a snapshot and then following the events.
 func ExampleClient_Watch() {
-	servers, stop := examplecluster.Start()
-	defer stop()
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer client.Close()
 	ctx := context.Background()
-	member, err := client.Join(ctx, lookupclient.MemberConfig{Name: "shop-1", Address: "10.0.0.7:8080", Kinds: map[string]lookupclient.Kind{"cart": {}}})
+	member, err := client.Join(ctx, lookupclient.MemberConfig{Name: "games-1", Address: "10.0.0.7:8080", Kinds: map[string]lookupclient.Kind{"game": {}}})
 	if err != nil {
 		log.Fatal(err)
 	}
-	if _, _, err := client.Place(ctx, placement.Identity{Kind: "cart", Key: "1"}); err != nil {
+	if _, _, err := client.Place(ctx, placement.Identity{Kind: "game", Key: "1"}); err != nil {
 		log.Fatal(err)
 	}
 
 	var position lookupclient.Position // save it to resume, even in another process
-	for u, err := range client.Watch(ctx, lookupclient.WatchConfig{Kind: "cart", Snapshot: true, Types: []apiv1.Event_Type{apiv1.Event_SETTLED, apiv1.Event_REMOVED}}) {
+	for u, err := range client.Watch(ctx, lookupclient.WatchConfig{Kind: "game", Snapshot: true, Types: []apiv1.Event_Type{apiv1.Event_SETTLED, apiv1.Event_REMOVED}}) {
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -340,22 +335,21 @@ func ExampleClient_Watch() {
 			break
 		}
 		position = u.Position
-		go func() { _, _, _ = client.Place(ctx, placement.Identity{Kind: "cart", Key: "2"}) }()
+		go func() { _, _, _ = client.Place(ctx, placement.Identity{Kind: "game", Key: "2"}) }()
 	}
 	fmt.Println("from here on:", position.Index > 0)
-	member.Close()
+	_ = member.Leave(ctx)
 	// Output:
 	// forget what you know: BEGIN
-	// there is 1 on shop-1
-	// SETTLED 2 on shop-1
+	// there is 1 on games-1
+	// SETTLED 2 on games-1
 	// from here on: true
 }
 
 // A program that calls owners frequently caches them. A cached placement is only a hint; the owner
 // rejects a wrong epoch.
 func ExampleClient_Forget() {
-	servers, stop := examplecluster.Start()
-	defer stop()
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers, Cache: 1_000_000})
 	if err != nil {
 		log.Fatal(err)
@@ -363,37 +357,36 @@ func ExampleClient_Forget() {
 	defer client.Close()
 	ctx := context.Background()
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
-		Name: "shop-1", Address: "10.0.0.7:8080", Kinds: map[string]lookupclient.Kind{"cart": {}},
+		Name: "accounts-1", Address: "10.0.0.7:8080", Kinds: map[string]lookupclient.Kind{"account": {}},
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer member.Close()
-	cart := placement.Identity{Kind: "cart", Key: "42"}
-	if _, _, err := client.Place(ctx, cart); err != nil {
+	defer member.Leave(ctx)
+	account := placement.Identity{Kind: "account", Key: "42"}
+	if _, _, err := client.Place(ctx, account); err != nil {
 		log.Fatal(err)
 	}
 
 	ask := func(address string, epoch placement.Epoch) error { return errors.New("connection refused") }
-	p, err := client.Lookup(ctx, cart) // from the cache, if present
+	p, err := client.Lookup(ctx, account) // from the cache, if present
 	if err != nil {
 		log.Fatal(err)
 	}
 	if err := ask(p.Address, p.Epoch); err != nil {
-		client.Forget(cart, p.Epoch)
-		p, err = client.Lookup(ctx, cart) // from a server
+		client.Forget(account, p.Epoch)
+		p, err = client.Lookup(ctx, account) // from a server
 		if err != nil {
 			log.Fatal(err)
 		}
 	}
 	fmt.Println(p.Member, "cached:", p.Cached)
-	// Output: shop-1 cached: false
+	// Output: accounts-1 cached: false
 }
 
 // Hooks feed any metrics library.
 func ExampleHooks() {
-	servers, stop := examplecluster.Start()
-	defer stop()
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	var activations, failed, retries atomic.Int64
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers, Hooks: lookupclient.Hooks{
 		Place: func(_ lookupclient.Placement, created bool, _ error, _ time.Duration) {
@@ -414,35 +407,34 @@ func ExampleHooks() {
 	}
 	defer client.Close()
 	ctx := context.Background()
-	member, err := client.Join(ctx, lookupclient.MemberConfig{Name: "shop-1", Address: "10.0.0.7:8080", Kinds: map[string]lookupclient.Kind{"cart": {}}})
+	member, err := client.Join(ctx, lookupclient.MemberConfig{Name: "players-1", Address: "10.0.0.7:8080", Kinds: map[string]lookupclient.Kind{"player": {}}})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer member.Close()
+	defer member.Leave(ctx)
 
-	_, _ = client.PlaceAll(ctx, []placement.Identity{{Kind: "cart", Key: "1"}, {Kind: "cart", Key: "2"}})
-	_, _ = client.Lookup(ctx, placement.Identity{Kind: "cart", Key: "1"})
-	_, _ = client.Lookup(ctx, placement.Identity{Kind: "cart", Key: "3"})
+	_, _ = client.PlaceAll(ctx, []placement.Identity{{Kind: "player", Key: "1"}, {Kind: "player", Key: "2"}})
+	_, _ = client.Lookup(ctx, placement.Identity{Kind: "player", Key: "1"})
+	_, _ = client.Lookup(ctx, placement.Identity{Kind: "player", Key: "3"})
 	fmt.Println("activations:", activations.Load(), "lookups that failed:", failed.Load())
 	// Output: activations: 2 lookups that failed: 1
 }
 
-// A message is delivered to the owner of a cart. The first attempt fails, for example because the
+// A message is delivered to the owner of a user. The first attempt fails, for example because the
 // owner has died or restarted.
 func ExampleClient_Reach() {
-	servers, stop := examplecluster.Start()
-	defer stop()
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers, Cache: 1_000_000, Attempts: 10})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer client.Close()
 	ctx := context.Background()
-	member, err := client.Join(ctx, lookupclient.MemberConfig{Name: "shop-1", Address: "10.0.0.7:8080", Kinds: map[string]lookupclient.Kind{"cart": {}}})
+	member, err := client.Join(ctx, lookupclient.MemberConfig{Name: "users-1", Address: "10.0.0.7:8080", Kinds: map[string]lookupclient.Kind{"user": {}}})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer member.Close()
+	defer member.Leave(ctx)
 
 	tries := 0
 	deliver := func(address string, epoch placement.Epoch) error {
@@ -452,8 +444,8 @@ func ExampleClient_Reach() {
 		}
 		return nil
 	}
-	cart := placement.Identity{Kind: "cart", Key: "42"}
-	err = client.Reach(ctx, cart, func(_ context.Context, p lookupclient.Placement) error {
+	user := placement.Identity{Kind: "user", Key: "42"}
+	err = client.Reach(ctx, user, func(_ context.Context, p lookupclient.Placement) error {
 		if err := deliver(p.Address, p.Epoch); err != nil {
 			// it was not delivered, so it is safe to retry
 			return fmt.Errorf("%w: %w", lookupclient.ErrGone, err)
@@ -463,6 +455,6 @@ func ExampleClient_Reach() {
 	})
 	fmt.Println(tries, err)
 	// Output:
-	// delivered to shop-1
+	// delivered to users-1
 	// 2 <nil>
 }

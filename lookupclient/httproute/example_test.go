@@ -1,6 +1,7 @@
 package httproute_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -8,17 +9,16 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"strings"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
-	"github.com/berth/berth/lookupclient/internal/examplecluster"
 	"github.com/berth/berth/placement"
 )
 
-// A member serves carts over HTTP, and a caller reaches a cart without knowing its owner.
+// A member serves profiles over HTTP, and a caller reaches a profile without knowing its owner.
 func Example() {
-	servers, stop := examplecluster.Start()
-	defer stop()
+	servers := strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	client, err := lookupclient.Open(lookupclient.Config{Servers: servers, Cache: 100_000})
 	if err != nil {
 		log.Fatal(err)
@@ -31,29 +31,29 @@ func Example() {
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
-		Name:    "shop-1",
+		Name:    "profiles-1",
 		Address: server.Listener.Addr().String(),
-		Kinds:   map[string]lookupclient.Kind{"cart": {}},
+		Kinds:   map[string]lookupclient.Kind{"profile": {}},
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer member.Close()
+	defer member.Leave(ctx)
 
-	// The handler runs on the cart's owner. Any other member would forward the request there.
+	// The handler runs on the profile's owner. Any other member would forward the request there.
 	router := &httproute.Router{Client: client, Member: member}
-	mux.Handle("/carts/{key}", router.Handler(httproute.PathValue("cart", "key"),
+	mux.Handle("/profiles/{key}", router.Handler(httproute.PathValue("profile", "key"),
 		func(w http.ResponseWriter, _ *http.Request, a *lookupclient.Activation) {
-			fmt.Fprintln(w, "shop-1 serves", a.Identity)
+			fmt.Fprintln(w, "profiles-1 serves", a.Identity)
 		}))
 
-	// A caller needs only a client. Do places the cart, and fills in its owner's address.
+	// A caller needs only a client. Do places the profile, and fills in its owner's address.
 	caller := &httproute.Router{Client: client}
-	req, err := http.NewRequestWithContext(ctx, "GET", "/carts/42", nil)
+	req, err := http.NewRequestWithContext(ctx, "GET", "/profiles/42", nil)
 	if err != nil {
 		log.Fatal(err)
 	}
-	resp, err := caller.Do(placement.Identity{Kind: "cart", Key: "42"}, req)
+	resp, err := caller.Do(placement.Identity{Kind: "profile", Key: "42"}, req)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -61,5 +61,5 @@ func Example() {
 	if _, err := io.Copy(os.Stdout, resp.Body); err != nil {
 		log.Fatal(err)
 	}
-	// Output: shop-1 serves cart/42
+	// Output: profiles-1 serves profile/42
 }

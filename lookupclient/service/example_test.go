@@ -1,25 +1,23 @@
 package service_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"log"
 	"net/http"
 	"os"
+	"strings"
 
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/internal/examplecluster"
 	"github.com/berth/berth/lookupclient/service"
 )
 
 // A service counts the visits to each page. All requests for one page run on its owner, one at a time.
 func Example() {
-	servers, stopCluster := examplecluster.Start()
-	defer stopCluster()
-
 	s := service.Service{Listen: "127.0.0.1:0"}
-	s.Client.Servers = servers // by default, the servers are those in $BERTH_SERVER
+	s.Client.Servers = strings.Split(cmp.Or(os.Getenv("BERTH_SERVER"), "localhost:7420"), ",")
 	s.Host("page", lookupclient.Kind{
 		Serial: true,
 		Activate: func(_ context.Context, a *lookupclient.Activation) error {

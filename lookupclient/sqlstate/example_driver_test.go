@@ -10,9 +10,15 @@ import (
 	"sync"
 )
 
-// openDatabase returns a database in memory that has room for the example's one row. This module
-// depends on no driver; test/database runs the package against real databases.
-func openDatabase() *sql.DB { return sql.OpenDB(&oneRowDatabase{}) }
+// This module depends on no driver, so a fake has the name that the examples use. test/samples runs
+// copies of them with the real one.
+func init() { sql.Register("sqlite", oneRowDriver{}) }
+
+// oneRowDriver opens a database in memory that has room for an example's one row.
+type oneRowDriver struct{}
+
+func (oneRowDriver) OpenConnector(string) (driver.Connector, error) { return &oneRowDatabase{}, nil }
+func (oneRowDriver) Open(string) (driver.Conn, error)               { return nil, errors.ErrUnsupported }
 
 // oneRowDatabase is its own connector and connection.
 type oneRowDatabase struct {

@@ -11,7 +11,18 @@ import (
 	"log"
 	"os"
 	"os/exec"
+	"testing"
 )
+
+// Run runs a package's tests and examples with a cluster in $BERTH_SERVER. The examples read only that
+// variable, so that a copy also runs against berth dev. They share the cluster, so each needs its own
+// kinds and members, and none of the kinds that berth dev hosts.
+func Run(m *testing.M) {
+	servers, stop := Start()
+	defer stop()
+	exitOn(os.Setenv("BERTH_SERVER", servers[0]))
+	m.Run()
+}
 
 // Start starts a cluster of one server, or ends the process. The server stops when stop is called or
 // the process ends.

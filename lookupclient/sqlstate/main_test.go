@@ -1,0 +1,9 @@
+package sqlstate_test
+
+import (
+	"testing"
+
+	"github.com/berth/berth/lookupclient/internal/examplecluster"
+)
+
+func TestMain(m *testing.M) { examplecluster.Run(m) }
