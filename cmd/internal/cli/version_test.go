@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -15,6 +16,29 @@ func TestVersionOf(t *testing.T) {
 	} {
 		if got := versionOf(recorded); got != want {
 			t.Errorf("versionOf(%q) = %q, want %q", recorded, got, want)
+		}
+	}
+}
+
+// Users install a release by its commit, so the pages must name the ones that the compatibility tests use.
+func TestReleases_PagesNameTheirCommits(t *testing.T) {
+	read := func(name string) string {
+		text, err := os.ReadFile("../../../" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	var version, commit string
+	for line := range strings.Lines(read("test/compat/releases.txt")) {
+		version, commit, _ = strings.Cut(strings.TrimSpace(line), " ")
+		if want := "## " + version + "\n\nCommit `" + commit + "`."; !strings.Contains(read("CHANGELOG.md"), want) {
+			t.Errorf("the changelog lacks %q", want)
+		}
+	}
+	for _, page := range []string{"README.md", "docs/install.md"} {
+		if text := read(page); !strings.Contains(text, "@"+commit) || !strings.Contains(text, version) {
+			t.Errorf("%s does not install release %s by its commit %s", page, version, commit)
 		}
 	}
 }
