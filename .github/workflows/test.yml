@@ -1,0 +1,41 @@
+# The checks that need no root. .ci/run has all that guard main.
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 5 * * 1" # vulnerabilities are found between commits too
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
+      - run: make test lint-go
+
+  vulnerabilities:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true
+      - run: go install golang.org/x/vuln/cmd/govulncheck@v1.10.0
+      - name: Check the modules that users import
+        run: |
+          govulncheck ./...
+          while read -r module; do
+            govulncheck -C "$module" ./...
+          done <test/compat/modules.txt
