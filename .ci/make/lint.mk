@@ -1,10 +1,12 @@
 # Linters, generators and the tools that they need.
 
-.PHONY: lint lintjs jstools lintpy pytools lintsh shellcheck gen gencheck
+.PHONY: lint lint-go lintjs jstools lintpy pytools lintsh shellcheck gen gencheck
 
 COUNTER := examples/counter
 
-lint: $(CACHE)/staticcheck lintjs lintpy lintsh ## Daily: run gofmt, vet, staticcheck and go mod tidy on all modules, lint the JavaScript, Python and shell scripts, and build for macOS and Windows
+lint: lint-go lintjs lintpy lintsh ## Tests: run lint-go, and lint the JavaScript, Python and shell scripts
+
+lint-go: $(CACHE)/staticcheck ## Daily: run gofmt, vet, staticcheck and go mod tidy on all modules, vet for macOS, and build for Windows
 	@$(SCRIPTS)/lint-go
 
 JS := .ci/js

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command peers benchmarks berth on real processes. By default it runs the same operations on berth,
 // etcd, ZooKeeper and Redis, one system after the other, and prints Markdown tables. Each system
 // has three servers on the loopback interface that write to the same disk, and one client process.
