@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -78,7 +79,8 @@ func (m *Machine) setHealth(member *placement.Member, kind string, h placement.H
 	m.edit.SetMember(next)
 	m.plans.rosterChanged(next.ID)
 	if len(next.Unhealthy) != len(member.Unhealthy) {
-		m.recordChange(Change{Type: MemberChanged, Member: next})
+		health := &HealthChange{Kind: strings.Clone(kind), Healthy: h == placement.Healthy}
+		m.recordChange(Change{Type: MemberChanged, Member: next, Health: health})
 	}
 }
 

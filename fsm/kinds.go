@@ -24,7 +24,8 @@ func (m *Machine) applySetKind(b []byte) (Result, error) {
 	old := v.KindSettings(c.Kind)
 	next := c.Unset.apply(c.Settings.Over(old))
 	next.Normalize()
-	if next == old && v.HasKind(c.Kind) {
+	existed := v.HasKind(c.Kind)
+	if next == old && existed {
 		return Result{Verdict: placement.Already}, nil
 	}
 	if err := m.edit.SetKind(c.Kind, next); err != nil {
@@ -32,7 +33,8 @@ func (m *Machine) applySetKind(b []byte) (Result, error) {
 	}
 	m.plans.settingsChanged(c.Kind)
 	m.resetAwaiting(c.Kind, next.MinMembers != old.MinMembers)
-	m.recordChange(Change{Type: KindChanged, Identity: placement.Identity{Kind: strings.Clone(c.Kind)}})
+	settings := &SettingsChange{Before: old, After: next, Created: !existed}
+	m.recordChange(Change{Type: KindChanged, Identity: placement.Identity{Kind: strings.Clone(c.Kind)}, Settings: settings})
 	return Result{Verdict: placement.Done}, nil
 }
 

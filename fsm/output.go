@@ -131,6 +131,23 @@ type Change struct {
 	Lock    *LockClaim
 	// Block is set for block list changes and for RetryThrottled.
 	Block *BlockChange
+	// Settings is set for KindChanged.
+	Settings *SettingsChange
+	// Health is set for a MemberChanged that changed the member's unhealthy kinds.
+	Health *HealthChange
+}
+
+// SettingsChange holds a kind's settings before and after a [SetKind].
+type SettingsChange struct {
+	Before, After placement.KindSettings
+	// Created indicates that the kind did not exist. Before then holds the defaults.
+	Created bool
+}
+
+// HealthChange names the kind for which a member became healthy or unhealthy.
+type HealthChange struct {
+	Kind    string
+	Healthy bool
 }
 
 // BlockChange is a block list entry that was added or removed.

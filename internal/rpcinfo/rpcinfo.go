@@ -83,6 +83,7 @@ var table = map[string]Info{
 	apiv1.Cluster_ServerStatus_FullMethodName:       {},
 	apiv1.Cluster_Discover_FullMethodName:           {},
 	apiv1.Cluster_WatchLeader_FullMethodName:        {},
+	apiv1.Cluster_ListEvents_FullMethodName:         {},
 	apiv1.Cluster_RemoveServer_FullMethodName:       {LeaderOnly: true, Write: true},
 	apiv1.Cluster_TransferLeadership_FullMethodName: {LeaderOnly: true, Write: true},
 	apiv1.Cluster_FinalizeUpgrade_FullMethodName:    {LeaderOnly: true, Write: true},

@@ -595,7 +595,7 @@ func (x Warning_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Warning_Code.Descriptor instead.
 func (Warning_Code) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136, 0}
 }
 
 type LockChange_Type int32
@@ -647,7 +647,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
 }
 
 type SnapshotChange_Type int32
@@ -705,7 +705,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -772,7 +772,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163, 0}
 }
 
 type PlacementEvent_Type int32
@@ -835,7 +835,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166, 0}
 }
 
 type WatchReset_Why int32
@@ -895,7 +895,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170, 0}
 }
 
 type Event_Type int32
@@ -925,7 +925,8 @@ const (
 	// Another incarnation is now the current one for the member's name.
 	Event_MEMBER_SUPERSEDED Event_Type = 23
 	// The member stopped draining, or is the current incarnation again because the one that
-	// superseded it has ended.
+	// superseded it has ended. A change of health has the cause "health", and the type of the
+	// member's state, which is usually this one.
 	Event_MEMBER_LIVE Event_Type = 24
 	// The member ended. UNSETTLED events for its settled placements and REMOVED events for its
 	// pending ones follow, in no particular order.
@@ -1047,7 +1048,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175, 0}
 }
 
 type Identity struct {
@@ -10948,7 +10949,10 @@ type StatusResponse struct {
 	MembersUnhealthy     uint32 `protobuf:"varint,82,opt,name=members_unhealthy,json=membersUnhealthy,proto3" json:"members_unhealthy,omitempty"`
 	FirstUnhealthyMember string `protobuf:"bytes,83,opt,name=first_unhealthy_member,json=firstUnhealthyMember,proto3" json:"first_unhealthy_member,omitempty"`
 	// The largest of the caller's kinds that is very uneven, if any. It is advice, and no warning.
-	UnevenKind    *UnevenKind `protobuf:"bytes,90,opt,name=uneven_kind,json=unevenKind,proto3" json:"uneven_kind,omitempty"`
+	UnevenKind *UnevenKind `protobuf:"bytes,90,opt,name=uneven_kind,json=unevenKind,proto3" json:"uneven_kind,omitempty"`
+	// The oldest unfinished alarm of the caller's kinds, if it was due more than a minute ago. It is
+	// advice, and no warning.
+	OverdueAlarm  *OverdueAlarm `protobuf:"bytes,91,opt,name=overdue_alarm,json=overdueAlarm,proto3" json:"overdue_alarm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11193,6 +11197,67 @@ func (x *StatusResponse) GetUnevenKind() *UnevenKind {
 	return nil
 }
 
+func (x *StatusResponse) GetOverdueAlarm() *OverdueAlarm {
+	if x != nil {
+		return x.OverdueAlarm
+	}
+	return nil
+}
+
+// OverdueAlarm describes an alarm that is late. ListAlarms has its key and the cause.
+type OverdueAlarm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// How long ago it became due.
+	Overdue       *durationpb.Duration `protobuf:"bytes,2,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OverdueAlarm) Reset() {
+	*x = OverdueAlarm{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OverdueAlarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OverdueAlarm) ProtoMessage() {}
+
+func (x *OverdueAlarm) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OverdueAlarm.ProtoReflect.Descriptor instead.
+func (*OverdueAlarm) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+}
+
+func (x *OverdueAlarm) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *OverdueAlarm) GetOverdue() *durationpb.Duration {
+	if x != nil {
+		return x.Overdue
+	}
+	return nil
+}
+
 // UnevenKind is a kind of which one member owns far more than its share.
 type UnevenKind struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -11208,7 +11273,7 @@ type UnevenKind struct {
 
 func (x *UnevenKind) Reset() {
 	*x = UnevenKind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11220,7 +11285,7 @@ func (x *UnevenKind) String() string {
 func (*UnevenKind) ProtoMessage() {}
 
 func (x *UnevenKind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11233,7 +11298,7 @@ func (x *UnevenKind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnevenKind.ProtoReflect.Descriptor instead.
 func (*UnevenKind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *UnevenKind) GetKind() string {
@@ -11285,7 +11350,7 @@ type KeptWait struct {
 
 func (x *KeptWait) Reset() {
 	*x = KeptWait{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11297,7 +11362,7 @@ func (x *KeptWait) String() string {
 func (*KeptWait) ProtoMessage() {}
 
 func (x *KeptWait) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11310,7 +11375,7 @@ func (x *KeptWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptWait.ProtoReflect.Descriptor instead.
 func (*KeptWait) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *KeptWait) GetKind() string {
@@ -11356,7 +11421,7 @@ type PendingUpgrade struct {
 
 func (x *PendingUpgrade) Reset() {
 	*x = PendingUpgrade{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11368,7 +11433,7 @@ func (x *PendingUpgrade) String() string {
 func (*PendingUpgrade) ProtoMessage() {}
 
 func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11381,7 +11446,7 @@ func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingUpgrade.ProtoReflect.Descriptor instead.
 func (*PendingUpgrade) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *PendingUpgrade) GetFeatureLevel() uint32 {
@@ -11420,7 +11485,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11432,7 +11497,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11445,7 +11510,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Warning) GetCode() Warning_Code {
@@ -11490,7 +11555,7 @@ type CallerRate struct {
 
 func (x *CallerRate) Reset() {
 	*x = CallerRate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11502,7 +11567,7 @@ func (x *CallerRate) String() string {
 func (*CallerRate) ProtoMessage() {}
 
 func (x *CallerRate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11515,7 +11580,7 @@ func (x *CallerRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRate.ProtoReflect.Descriptor instead.
 func (*CallerRate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *CallerRate) GetCaller() string {
@@ -11554,7 +11619,7 @@ type RequestFailures struct {
 
 func (x *RequestFailures) Reset() {
 	*x = RequestFailures{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11566,7 +11631,7 @@ func (x *RequestFailures) String() string {
 func (*RequestFailures) ProtoMessage() {}
 
 func (x *RequestFailures) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11579,7 +11644,7 @@ func (x *RequestFailures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestFailures.ProtoReflect.Descriptor instead.
 func (*RequestFailures) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RequestFailures) GetMethod() string {
@@ -11638,7 +11703,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11650,7 +11715,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11663,7 +11728,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -11760,7 +11825,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11772,7 +11837,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11785,7 +11850,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ServerStatusRequest) GetListServers() bool {
@@ -11838,7 +11903,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11850,7 +11915,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11863,7 +11928,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -12035,7 +12100,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12047,7 +12112,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12060,7 +12125,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
 }
 
 type DiscoverResponse struct {
@@ -12073,7 +12138,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12085,7 +12150,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12098,7 +12163,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -12121,7 +12186,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12133,7 +12198,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12146,7 +12211,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -12171,7 +12236,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12183,7 +12248,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12196,7 +12261,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
 }
 
 type WatchLeaderResponse struct {
@@ -12214,7 +12279,7 @@ type WatchLeaderResponse struct {
 
 func (x *WatchLeaderResponse) Reset() {
 	*x = WatchLeaderResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12226,7 +12291,7 @@ func (x *WatchLeaderResponse) String() string {
 func (*WatchLeaderResponse) ProtoMessage() {}
 
 func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12239,7 +12304,7 @@ func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderResponse.ProtoReflect.Descriptor instead.
 func (*WatchLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *WatchLeaderResponse) GetServer() string {
@@ -12279,7 +12344,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12291,7 +12356,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12304,7 +12369,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -12323,7 +12388,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12335,7 +12400,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12348,7 +12413,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -12368,7 +12433,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12380,7 +12445,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12393,7 +12458,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -12412,7 +12477,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12424,7 +12489,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12437,7 +12502,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -12455,7 +12520,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12467,7 +12532,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12480,7 +12545,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -12498,7 +12563,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12510,7 +12575,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12523,7 +12588,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -12574,7 +12639,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12586,7 +12651,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12599,7 +12664,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -12639,7 +12704,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12651,7 +12716,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12664,7 +12729,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -12720,7 +12785,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12732,7 +12797,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12745,7 +12810,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -12956,7 +13021,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12968,7 +13033,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12981,7 +13046,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -13067,7 +13132,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13079,7 +13144,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13092,7 +13157,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -13201,7 +13266,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13213,7 +13278,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13226,7 +13291,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -13279,7 +13344,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13291,7 +13356,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13304,7 +13369,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -13399,7 +13464,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13411,7 +13476,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13424,7 +13489,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Plan) GetCluster() string {
@@ -13501,7 +13566,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13513,7 +13578,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13526,7 +13591,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -13599,7 +13664,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13611,7 +13676,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13624,7 +13689,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -13733,7 +13798,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13745,7 +13810,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13758,7 +13823,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -13841,7 +13906,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13853,7 +13918,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13866,7 +13931,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -13922,7 +13987,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13934,7 +13999,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13947,7 +14012,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -14004,7 +14069,8 @@ type PlacementEvent struct {
 	// SHA-256 hash of the UUID's 16 bytes.
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// For PLACED, how the owner was chosen. For STOPPING, and REMOVED of a pending placement: remove,
-	// block, move, rebalancer, member drain, member block, member replaced or member died.
+	// block, move, rebalancer, member drain, member block, member replaced or member died. It is also
+	// member drain for REMOVED if a draining owner released the identity before it was asked to.
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
 	// For FAILED, the reason for the failure.
 	Failure string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
@@ -14016,7 +14082,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14028,7 +14094,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14041,7 +14107,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -14162,7 +14228,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14174,7 +14240,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14187,7 +14253,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -14266,7 +14332,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14278,7 +14344,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14291,7 +14357,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -14346,7 +14412,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14358,7 +14424,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14371,7 +14437,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -14421,7 +14487,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14433,7 +14499,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14446,7 +14512,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -14479,7 +14545,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14491,7 +14557,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14504,7 +14570,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -14549,6 +14615,250 @@ func (x *WatchRecord) GetBlock() *BlockEntry {
 	return nil
 }
 
+type ListEventsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Return only the events of this past period, on the replicated clock. Unset or zero means all.
+	Since *durationpb.Duration `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	// Filters, as in WatchRequest. So kind selects the changes of that kind's settings.
+	Kind   string       `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	Member string       `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`
+	Types  []Event_Type `protobuf:"varint,4,rep,packed,name=types,proto3,enum=berth.v1.Event_Type" json:"types,omitempty"`
+	// The number of most recent events to return. The default is 1,000. A response holds at most
+	// 4 MB of them.
+	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// STALE reads the state of the server that is called, which needs no majority and may be old.
+	// The other levels are linearizable.
+	Level         Level_Name `protobuf:"varint,60,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListEventsRequest) Reset() {
+	*x = ListEventsRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListEventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListEventsRequest) ProtoMessage() {}
+
+func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
+func (*ListEventsRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
+}
+
+func (x *ListEventsRequest) GetSince() *durationpb.Duration {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ListEventsRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ListEventsRequest) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *ListEventsRequest) GetTypes() []Event_Type {
+	if x != nil {
+		return x.Types
+	}
+	return nil
+}
+
+func (x *ListEventsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListEventsRequest) GetLevel() Level_Name {
+	if x != nil {
+		return x.Level
+	}
+	return Level_UNSPECIFIED
+}
+
+type ListEventsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The events in log order, up to read.index. A watch can continue after that index.
+	Events []*Event `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	// Whether older events match, but were omitted because of the limit.
+	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	// Where matching events may be missing, oldest first. Another server may have them. If more is
+	// set, gaps before the first event are omitted too.
+	Gaps []*EventGap `protobuf:"bytes,3,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	Read *Read       `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
+	// The cluster's ID. Only the events of servers with the same ID can be combined.
+	Cluster       string `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListEventsResponse) Reset() {
+	*x = ListEventsResponse{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListEventsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListEventsResponse) ProtoMessage() {}
+
+func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
+func (*ListEventsResponse) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
+}
+
+func (x *ListEventsResponse) GetEvents() []*Event {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *ListEventsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *ListEventsResponse) GetGaps() []*EventGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+func (x *ListEventsResponse) GetRead() *Read {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
+func (x *ListEventsResponse) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+// EventGap is a part of the log of which a server may lack events. It has evicted them, has skipped
+// them by catching up from a snapshot, or could not save them. A restored cluster has none from
+// before its backup.
+type EventGap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The gap starts after after_index, and includes last_index.
+	AfterIndex uint64 `protobuf:"varint,1,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
+	LastIndex  uint64 `protobuf:"varint,2,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	// The replicated clock at those indexes. after_time is unset if after_index is zero.
+	AfterTime     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=after_time,json=afterTime,proto3" json:"after_time,omitempty"`
+	LastTime      *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventGap) Reset() {
+	*x = EventGap{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventGap) ProtoMessage() {}
+
+func (x *EventGap) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventGap.ProtoReflect.Descriptor instead.
+func (*EventGap) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
+}
+
+func (x *EventGap) GetAfterIndex() uint64 {
+	if x != nil {
+		return x.AfterIndex
+	}
+	return 0
+}
+
+func (x *EventGap) GetLastIndex() uint64 {
+	if x != nil {
+		return x.LastIndex
+	}
+	return 0
+}
+
+func (x *EventGap) GetAfterTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AfterTime
+	}
+	return nil
+}
+
+func (x *EventGap) GetLastTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastTime
+	}
+	return nil
+}
+
 // Event is one change to the cluster's state.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -14573,6 +14883,7 @@ type Event struct {
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// For PLACED and MOVED, how the owner was chosen. For BLOCK_ADDED and RETRY_THROTTLED, the reason
 	// for the block. For LOCK_LOST, how the lock was lost. For a stop, as in PlacementEvent.
+	// For KIND_CHANGED and for a change of health, what has changed, in words.
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
 	// For FAILED, the reason for the failure. For RETRY_THROTTLED, the reason for the last crash.
 	Failure string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
@@ -14598,14 +14909,17 @@ type Event struct {
 	Until   *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=until,proto3" json:"until,omitempty"`
 	// The authenticated caller whose request caused the event. Empty without TLS, before feature
 	// level 2, for the leader's own commands, and for a member's reports about its activations.
-	Caller        string `protobuf:"bytes,24,opt,name=caller,proto3" json:"caller,omitempty"`
+	Caller string `protobuf:"bytes,24,opt,name=caller,proto3" json:"caller,omitempty"`
+	// For KIND_CHANGED, the settings before and after. old_settings is unset if the command created the kind.
+	OldSettings   *Kind `protobuf:"bytes,25,opt,name=old_settings,json=oldSettings,proto3" json:"old_settings,omitempty"`
+	NewSettings   *Kind `protobuf:"bytes,26,opt,name=new_settings,json=newSettings,proto3" json:"new_settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14617,7 +14931,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14630,7 +14944,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -14801,6 +15115,20 @@ func (x *Event) GetCaller() string {
 	return ""
 }
 
+func (x *Event) GetOldSettings() *Kind {
+	if x != nil {
+		return x.OldSettings
+	}
+	return nil
+}
+
+func (x *Event) GetNewSettings() *Kind {
+	if x != nil {
+		return x.NewSettings
+	}
+	return nil
+}
+
 // CallBatch is a message from the client on a pipeline.
 type CallBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -14816,7 +15144,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14828,7 +15156,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14841,7 +15169,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -14895,7 +15223,7 @@ type CallGroup struct {
 
 func (x *CallGroup) Reset() {
 	*x = CallGroup{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14907,7 +15235,7 @@ func (x *CallGroup) String() string {
 func (*CallGroup) ProtoMessage() {}
 
 func (x *CallGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14920,7 +15248,7 @@ func (x *CallGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
 func (*CallGroup) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *CallGroup) GetCommon() *Call {
@@ -14991,7 +15319,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15003,7 +15331,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15016,7 +15344,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *Call) GetId() uint64 {
@@ -15088,7 +15416,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15100,7 +15428,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15113,7 +15441,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -15172,7 +15500,7 @@ type GrantedResults struct {
 
 func (x *GrantedResults) Reset() {
 	*x = GrantedResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15184,7 +15512,7 @@ func (x *GrantedResults) String() string {
 func (*GrantedResults) ProtoMessage() {}
 
 func (x *GrantedResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15197,7 +15525,7 @@ func (x *GrantedResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
 func (*GrantedResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *GrantedResults) GetIds() []uint64 {
@@ -15241,7 +15569,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15253,7 +15581,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15266,7 +15594,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -15331,7 +15659,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15343,7 +15671,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15356,7 +15684,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -15441,7 +15769,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15453,7 +15781,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15549,7 +15877,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15561,7 +15889,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15647,7 +15975,7 @@ type KindBalance_BusyKey struct {
 
 func (x *KindBalance_BusyKey) Reset() {
 	*x = KindBalance_BusyKey{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15659,7 +15987,7 @@ func (x *KindBalance_BusyKey) String() string {
 func (*KindBalance_BusyKey) ProtoMessage() {}
 
 func (x *KindBalance_BusyKey) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15706,7 +16034,7 @@ type KindRequests_Key struct {
 
 func (x *KindRequests_Key) Reset() {
 	*x = KindRequests_Key{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15718,7 +16046,7 @@ func (x *KindRequests_Key) String() string {
 func (*KindRequests_Key) ProtoMessage() {}
 
 func (x *KindRequests_Key) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15759,7 +16087,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15771,7 +16099,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15784,7 +16112,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -15828,7 +16156,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15840,7 +16168,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15853,7 +16181,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -15916,7 +16244,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15928,7 +16256,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15941,7 +16269,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -15976,7 +16304,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15988,7 +16316,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16001,7 +16329,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -16055,7 +16383,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16067,7 +16395,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16080,7 +16408,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -16144,7 +16472,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16156,7 +16484,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16169,7 +16497,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -16234,7 +16562,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16246,7 +16574,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16259,7 +16587,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -16299,7 +16627,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16311,7 +16639,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16324,7 +16652,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -16370,7 +16698,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16382,7 +16710,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16395,7 +16723,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -17291,7 +17619,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06Cordon\",\n" +
 	"\bCordoned\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\tR\vunsupported\"\x0f\n" +
-	"\rStatusRequest\"\x95\t\n" +
+	"\rStatusRequest\"\xd2\t\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -17328,8 +17656,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x11members_unhealthy\x18R \x01(\rR\x10membersUnhealthy\x124\n" +
 	"\x16first_unhealthy_member\x18S \x01(\tR\x14firstUnhealthyMember\x125\n" +
 	"\vuneven_kind\x18Z \x01(\v2\x14.berth.v1.UnevenKindR\n" +
-	"unevenKindB\r\n" +
-	"\v_generation\"\x80\x01\n" +
+	"unevenKind\x12;\n" +
+	"\roverdue_alarm\x18[ \x01(\v2\x16.berth.v1.OverdueAlarmR\foverdueAlarmB\r\n" +
+	"\v_generation\"W\n" +
+	"\fOverdueAlarm\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x123\n" +
+	"\aoverdue\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\aoverdue\"\x80\x01\n" +
 	"\n" +
 	"UnevenKind\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
@@ -17742,7 +18074,29 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04lock\x18\x03 \x01(\v2\x0e.berth.v1.LockR\x04lock\x12+\n" +
 	"\asession\x18\x04 \x01(\v2\x11.berth.v1.SessionR\asession\x12\"\n" +
 	"\x04kind\x18\x05 \x01(\v2\x0e.berth.v1.KindR\x04kind\x12*\n" +
-	"\x05block\x18\x06 \x01(\v2\x14.berth.v1.BlockEntryR\x05block\"\xd2\t\n" +
+	"\x05block\x18\x06 \x01(\v2\x14.berth.v1.BlockEntryR\x05block\"\xde\x01\n" +
+	"\x11ListEventsRequest\x12/\n" +
+	"\x05since\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x05since\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06member\x18\x03 \x01(\tR\x06member\x12*\n" +
+	"\x05types\x18\x04 \x03(\x0e2\x14.berth.v1.Event.TypeR\x05types\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12*\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\xb7\x01\n" +
+	"\x12ListEventsResponse\x12'\n" +
+	"\x06events\x18\x01 \x03(\v2\x0f.berth.v1.EventR\x06events\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12&\n" +
+	"\x04gaps\x18\x03 \x03(\v2\x12.berth.v1.EventGapR\x04gaps\x12\"\n" +
+	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12\x18\n" +
+	"\acluster\x18\x05 \x01(\tR\acluster\"\xbe\x01\n" +
+	"\bEventGap\x12\x1f\n" +
+	"\vafter_index\x18\x01 \x01(\x04R\n" +
+	"afterIndex\x12\x1d\n" +
+	"\n" +
+	"last_index\x18\x02 \x01(\x04R\tlastIndex\x129\n" +
+	"\n" +
+	"after_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tafterTime\x127\n" +
+	"\tlast_time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\"\xb8\n" +
+	"\n" +
 	"\x05Event\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12(\n" +
@@ -17771,7 +18125,9 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04term\x18\x15 \x01(\x04R\x04term\x12\x18\n" +
 	"\acrashes\x18\x16 \x01(\rR\acrashes\x120\n" +
 	"\x05until\x18\x17 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
-	"\x06caller\x18\x18 \x01(\tR\x06caller\"\xf1\x03\n" +
+	"\x06caller\x18\x18 \x01(\tR\x06caller\x121\n" +
+	"\fold_settings\x18\x19 \x01(\v2\x0e.berth.v1.KindR\voldSettings\x121\n" +
+	"\fnew_settings\x18\x1a \x01(\v2\x0e.berth.v1.KindR\vnewSettings\"\xf1\x03\n" +
 	"\x04Type\x12\x0f\n" +
 	"\vUNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -17906,13 +18262,16 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\vReleaseLock\x12\x1c.berth.v1.ReleaseLockRequest\x1a\x1d.berth.v1.ReleaseLockResponse\"&\x82\xd3\xe4\x93\x02 :\x01*\"\x1b/v1/locks/{name=**}:release\x12j\n" +
 	"\tBreakLock\x12\x1a.berth.v1.BreakLockRequest\x1a\x1b.berth.v1.BreakLockResponse\"$\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/locks/{name=**}:break\x12[\n" +
 	"\aGetLock\x12\x18.berth.v1.GetLockRequest\x1a\x19.berth.v1.GetLockResponse\"\x1b\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/locks/{name=**}\x12W\n" +
-	"\tListLocks\x12\x1a.berth.v1.ListLocksRequest\x1a\x1b.berth.v1.ListLocksResponse\"\x11\x82\xd3\xe4\x93\x02\v\x12\t/v1/locks2\xe4\x05\n" +
+	"\tListLocks\x12\x1a.berth.v1.ListLocksRequest\x1a\x1b.berth.v1.ListLocksResponse\"\x11\x82\xd3\xe4\x93\x02\v\x12\t/v1/locks2\xc1\x06\n" +
 	"\aCluster\x12P\n" +
 	"\x06Status\x12\x17.berth.v1.StatusRequest\x1a\x18.berth.v1.StatusResponse\"\x13\x82\xd3\xe4\x93\x02\r\x12\v/v1/cluster\x12a\n" +
 	"\fServerStatus\x12\x1d.berth.v1.ServerStatusRequest\x1a\x1e.berth.v1.ServerStatusResponse\"\x12\x82\xd3\xe4\x93\x02\f\x12\n" +
 	"/v1/server\x12V\n" +
 	"\bDiscover\x12\x19.berth.v1.DiscoverRequest\x1a\x1a.berth.v1.DiscoverResponse\"\x13\x82\xd3\xe4\x93\x02\r\x12\v/v1/servers\x12L\n" +
-	"\vWatchLeader\x12\x1c.berth.v1.WatchLeaderRequest\x1a\x1d.berth.v1.WatchLeaderResponse0\x01\x12q\n" +
+	"\vWatchLeader\x12\x1c.berth.v1.WatchLeaderRequest\x1a\x1d.berth.v1.WatchLeaderResponse0\x01\x12[\n" +
+	"\n" +
+	"ListEvents\x12\x1b.berth.v1.ListEventsRequest\x1a\x1c.berth.v1.ListEventsResponse\"\x12\x82\xd3\xe4\x93\x02\f\x12\n" +
+	"/v1/events\x12q\n" +
 	"\fRemoveServer\x12\x1d.berth.v1.RemoveServerRequest\x1a\x1e.berth.v1.RemoveServerResponse\"\"\x82\xd3\xe4\x93\x02\x1c*\x1a/v1/cluster/servers/{name}\x12\x8a\x01\n" +
 	"\x12TransferLeadership\x12#.berth.v1.TransferLeadershipRequest\x1a$.berth.v1.TransferLeadershipResponse\")\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/cluster:transferLeadership\x12~\n" +
 	"\x0fFinalizeUpgrade\x12 .berth.v1.FinalizeUpgradeRequest\x1a!.berth.v1.FinalizeUpgradeResponse\"&\x82\xd3\xe4\x93\x02 :\x01*\"\x1b/v1/cluster:finalizeUpgrade2D\n" +
@@ -17934,7 +18293,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 202)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 206)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -18083,108 +18442,112 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*Cordoned)(nil),                   // 144: berth.v1.Cordoned
 	(*StatusRequest)(nil),              // 145: berth.v1.StatusRequest
 	(*StatusResponse)(nil),             // 146: berth.v1.StatusResponse
-	(*UnevenKind)(nil),                 // 147: berth.v1.UnevenKind
-	(*KeptWait)(nil),                   // 148: berth.v1.KeptWait
-	(*PendingUpgrade)(nil),             // 149: berth.v1.PendingUpgrade
-	(*Warning)(nil),                    // 150: berth.v1.Warning
-	(*CallerRate)(nil),                 // 151: berth.v1.CallerRate
-	(*RequestFailures)(nil),            // 152: berth.v1.RequestFailures
-	(*ServerInfo)(nil),                 // 153: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 154: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 155: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 156: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 157: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 158: berth.v1.Servers
-	(*WatchLeaderRequest)(nil),         // 159: berth.v1.WatchLeaderRequest
-	(*WatchLeaderResponse)(nil),        // 160: berth.v1.WatchLeaderResponse
-	(*RemoveServerRequest)(nil),        // 161: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 162: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 163: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 164: berth.v1.TransferLeadershipResponse
-	(*FinalizeUpgradeRequest)(nil),     // 165: berth.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),    // 166: berth.v1.FinalizeUpgradeResponse
-	(*SaveRequest)(nil),                // 167: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 168: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 169: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 170: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 171: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 172: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 173: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 174: berth.v1.Plan
-	(*PlanMove)(nil),                   // 175: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 176: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 177: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 178: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 179: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 180: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 181: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 182: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 183: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 184: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 185: berth.v1.WatchRecord
-	(*Event)(nil),                      // 186: berth.v1.Event
-	(*CallBatch)(nil),                  // 187: berth.v1.CallBatch
-	(*CallGroup)(nil),                  // 188: berth.v1.CallGroup
-	(*Call)(nil),                       // 189: berth.v1.Call
-	(*ResultBatch)(nil),                // 190: berth.v1.ResultBatch
-	(*GrantedResults)(nil),             // 191: berth.v1.GrantedResults
-	(*SettledResults)(nil),             // 192: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 193: berth.v1.CallResult
-	nil,                                // 194: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 195: berth.v1.Explanation.Candidate
-	nil,                                // 196: berth.v1.CountGroup.LabelsEntry
-	nil,                                // 197: berth.v1.Member.LabelsEntry
-	nil,                                // 198: berth.v1.Kind.RequireEntry
-	nil,                                // 199: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 200: berth.v1.KindBalance.Member
-	(*KindBalance_BusyKey)(nil),        // 201: berth.v1.KindBalance.BusyKey
-	nil,                                // 202: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 203: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 204: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 205: berth.v1.Resume.IdleTimeoutMsEntry
-	(*KindRequests_Key)(nil),           // 206: berth.v1.KindRequests.Key
-	nil,                                // 207: berth.v1.ServerStatusResponse.SettingsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 208: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 209: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 210: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 211: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 212: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 213: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 214: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 215: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 216: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 217: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 218: google.protobuf.Duration
+	(*OverdueAlarm)(nil),               // 147: berth.v1.OverdueAlarm
+	(*UnevenKind)(nil),                 // 148: berth.v1.UnevenKind
+	(*KeptWait)(nil),                   // 149: berth.v1.KeptWait
+	(*PendingUpgrade)(nil),             // 150: berth.v1.PendingUpgrade
+	(*Warning)(nil),                    // 151: berth.v1.Warning
+	(*CallerRate)(nil),                 // 152: berth.v1.CallerRate
+	(*RequestFailures)(nil),            // 153: berth.v1.RequestFailures
+	(*ServerInfo)(nil),                 // 154: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 155: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 156: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 157: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 158: berth.v1.DiscoverResponse
+	(*Servers)(nil),                    // 159: berth.v1.Servers
+	(*WatchLeaderRequest)(nil),         // 160: berth.v1.WatchLeaderRequest
+	(*WatchLeaderResponse)(nil),        // 161: berth.v1.WatchLeaderResponse
+	(*RemoveServerRequest)(nil),        // 162: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 163: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 164: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 165: berth.v1.TransferLeadershipResponse
+	(*FinalizeUpgradeRequest)(nil),     // 166: berth.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),    // 167: berth.v1.FinalizeUpgradeResponse
+	(*SaveRequest)(nil),                // 168: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 169: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 170: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 171: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 172: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 173: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 174: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 175: berth.v1.Plan
+	(*PlanMove)(nil),                   // 176: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 177: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 178: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 179: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 180: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 181: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 182: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 183: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 184: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 185: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 186: berth.v1.WatchRecord
+	(*ListEventsRequest)(nil),          // 187: berth.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 188: berth.v1.ListEventsResponse
+	(*EventGap)(nil),                   // 189: berth.v1.EventGap
+	(*Event)(nil),                      // 190: berth.v1.Event
+	(*CallBatch)(nil),                  // 191: berth.v1.CallBatch
+	(*CallGroup)(nil),                  // 192: berth.v1.CallGroup
+	(*Call)(nil),                       // 193: berth.v1.Call
+	(*ResultBatch)(nil),                // 194: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 195: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 196: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 197: berth.v1.CallResult
+	nil,                                // 198: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 199: berth.v1.Explanation.Candidate
+	nil,                                // 200: berth.v1.CountGroup.LabelsEntry
+	nil,                                // 201: berth.v1.Member.LabelsEntry
+	nil,                                // 202: berth.v1.Kind.RequireEntry
+	nil,                                // 203: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 204: berth.v1.KindBalance.Member
+	(*KindBalance_BusyKey)(nil),        // 205: berth.v1.KindBalance.BusyKey
+	nil,                                // 206: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 207: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 208: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 209: berth.v1.Resume.IdleTimeoutMsEntry
+	(*KindRequests_Key)(nil),           // 210: berth.v1.KindRequests.Key
+	nil,                                // 211: berth.v1.ServerStatusResponse.SettingsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 212: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 213: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 214: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 215: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 216: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 217: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 218: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 219: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 220: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 221: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 222: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	217, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	221, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	218, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	218, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	194, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	218, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	222, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	222, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	198, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	222, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	218, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	222, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	16,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	19,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	23,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	217, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	217, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	217, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	217, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	195, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	217, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	221, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	221, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	221, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	221, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	199, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	221, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	24,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	44,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
 	47,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	218, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	218, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	218, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	222, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	222, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	222, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	15,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	218, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	222, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	27,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	19,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	16,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -18198,15 +18561,15 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	29,  // 38: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
 	34,  // 39: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
 	19,  // 40: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	192, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	196, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
 	16,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	20,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	28,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	218, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	222, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	28,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	218, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	222, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -18219,23 +18582,23 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	43,  // 59: berth.v1.CountResponse.groups:type_name -> berth.v1.CountGroup
 	19,  // 60: berth.v1.CountResponse.read:type_name -> berth.v1.Read
 	0,   // 61: berth.v1.CountGroup.phase:type_name -> berth.v1.Placement.Phase
-	196, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
+	200, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
 	16,  // 63: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	29,  // 64: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	217, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	221, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	2,   // 66: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
 	44,  // 67: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	19,  // 68: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	217, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	218, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	221, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	222, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
 	2,   // 71: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
 	47,  // 72: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
 	19,  // 73: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
 	28,  // 74: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
 	19,  // 75: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
-	197, // 76: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	201, // 76: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 77: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	218, // 78: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	222, // 78: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	2,   // 79: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
 	52,  // 80: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	19,  // 81: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
@@ -18245,51 +18608,51 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 85: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	52,  // 86: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	19,  // 87: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	218, // 88: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	222, // 88: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	19,  // 89: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
 	19,  // 90: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
 	64,  // 91: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
 	64,  // 92: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	217, // 93: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	217, // 94: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	221, // 93: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	221, // 94: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	2,   // 95: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
 	66,  // 96: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	19,  // 97: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	218, // 98: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	222, // 98: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	28,  // 99: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	66,  // 100: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	16,  // 101: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
 	19,  // 102: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
 	28,  // 103: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 104: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	198, // 105: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	218, // 106: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	202, // 105: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	222, // 106: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	2,   // 107: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
 	73,  // 108: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	19,  // 109: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	28,  // 110: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	199, // 111: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	218, // 112: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	203, // 111: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	222, // 112: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	73,  // 113: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	19,  // 114: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	218, // 115: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	222, // 115: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
 	78,  // 116: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	81,  // 117: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
 	19,  // 118: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
 	4,   // 119: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	200, // 120: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	201, // 121: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
-	218, // 122: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	204, // 120: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	205, // 121: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
+	222, // 122: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
 	28,  // 123: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
 	78,  // 124: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	19,  // 125: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	218, // 126: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	218, // 127: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	218, // 128: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	222, // 126: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	222, // 127: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	222, // 128: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	28,  // 129: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
 	84,  // 130: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
 	19,  // 131: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	218, // 132: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	222, // 132: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
 	89,  // 133: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 134: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
 	19,  // 135: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
@@ -18299,22 +18662,22 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	96,  // 139: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
 	5,   // 140: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
 	6,   // 141: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	218, // 142: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	217, // 143: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	222, // 142: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	221, // 143: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
 	5,   // 144: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	218, // 145: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	218, // 146: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	222, // 145: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	222, // 146: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
 	28,  // 147: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	218, // 148: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	218, // 149: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	222, // 148: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	222, // 149: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
 	19,  // 150: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	218, // 151: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	222, // 151: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
 	89,  // 152: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 153: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 154: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
 	28,  // 155: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
 	95,  // 156: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	218, // 157: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	222, // 157: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
 	19,  // 158: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
 	2,   // 159: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
 	95,  // 160: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
@@ -18338,13 +18701,13 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	137, // 178: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
 	52,  // 179: berth.v1.Join.member:type_name -> berth.v1.Member
 	28,  // 180: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	202, // 181: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	203, // 182: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	204, // 183: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	205, // 184: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	206, // 181: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	207, // 182: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	208, // 183: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	209, // 184: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
 	114, // 185: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
-	218, // 186: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
-	206, // 187: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
+	222, // 186: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
+	210, // 187: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
 	109, // 188: berth.v1.Confirm.held:type_name -> berth.v1.Held
 	117, // 189: berth.v1.Failed.failures:type_name -> berth.v1.Failure
 	109, // 190: berth.v1.Failure.held:type_name -> berth.v1.Held
@@ -18366,10 +18729,10 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	131, // 206: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
 	135, // 207: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
 	139, // 208: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	218, // 209: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	158, // 210: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
-	218, // 211: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	158, // 212: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	222, // 209: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	159, // 210: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
+	222, // 211: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	159, // 212: berth.v1.Alive.servers:type_name -> berth.v1.Servers
 	109, // 213: berth.v1.Activate.held:type_name -> berth.v1.Held
 	109, // 214: berth.v1.Owned.held:type_name -> berth.v1.Held
 	109, // 215: berth.v1.Stop.held:type_name -> berth.v1.Held
@@ -18381,198 +18744,212 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	7,   // 221: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
 	109, // 222: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
 	140, // 223: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	153, // 224: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	154, // 224: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
 	19,  // 225: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
 	24,  // 226: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	148, // 227: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	150, // 228: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	217, // 229: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	152, // 230: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	149, // 231: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	151, // 232: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	147, // 233: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
-	8,   // 234: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 235: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	218, // 236: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 237: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	217, // 238: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	218, // 239: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	218, // 240: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	153, // 241: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	207, // 242: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
-	158, // 243: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	19,  // 244: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 245: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	2,   // 246: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
-	208, // 247: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	52,  // 248: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	73,  // 249: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	217, // 250: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
-	169, // 251: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	169, // 252: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	169, // 253: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	209, // 254: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	209, // 255: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	210, // 256: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	211, // 257: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	172, // 258: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 259: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	96,  // 260: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	96,  // 261: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 262: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 263: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 264: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	172, // 265: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	210, // 266: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	211, // 267: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	212, // 268: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	213, // 269: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	214, // 270: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	215, // 271: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	177, // 272: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 273: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 274: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 275: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	180, // 276: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 277: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	217, // 278: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 279: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 280: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	184, // 281: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	185, // 282: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	186, // 283: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	183, // 284: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	217, // 285: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 286: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 287: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	52,  // 288: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	95,  // 289: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	84,  // 290: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	73,  // 291: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	66,  // 292: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	217, // 293: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 294: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	52,  // 295: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 296: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	66,  // 297: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	217, // 298: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	189, // 299: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	188, // 300: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	189, // 301: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 302: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 303: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	97,  // 304: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	101, // 305: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	193, // 306: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 307: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	192, // 308: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	191, // 309: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 310: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 311: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 312: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 313: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	98,  // 314: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	102, // 315: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	73,  // 316: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	73,  // 317: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	216, // 318: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 319: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 320: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 321: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 322: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 323: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 324: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 325: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	41,  // 326: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
-	45,  // 327: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	48,  // 328: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	50,  // 329: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	178, // 330: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	181, // 331: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	53,  // 332: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	55,  // 333: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	57,  // 334: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	59,  // 335: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	61,  // 336: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	110, // 337: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	63,  // 338: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	67,  // 339: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	69,  // 340: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	71,  // 341: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	74,  // 342: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	76,  // 343: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	79,  // 344: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	82,  // 345: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	85,  // 346: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	87,  // 347: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	90,  // 348: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	92,  // 349: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	97,  // 350: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	99,  // 351: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	101, // 352: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	103, // 353: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	105, // 354: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	107, // 355: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	145, // 356: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	154, // 357: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	156, // 358: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	159, // 359: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	161, // 360: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	163, // 361: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	165, // 362: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	167, // 363: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	187, // 364: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 365: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 366: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 367: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 368: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 369: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 370: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 371: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	42,  // 372: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
-	46,  // 373: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	49,  // 374: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	51,  // 375: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	179, // 376: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	182, // 377: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	54,  // 378: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	56,  // 379: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	58,  // 380: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	60,  // 381: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	62,  // 382: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	126, // 383: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	65,  // 384: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	68,  // 385: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	70,  // 386: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	72,  // 387: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	75,  // 388: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	77,  // 389: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	80,  // 390: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	83,  // 391: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	86,  // 392: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	88,  // 393: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	91,  // 394: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	93,  // 395: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	98,  // 396: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	100, // 397: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	102, // 398: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	104, // 399: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	106, // 400: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	108, // 401: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	146, // 402: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	155, // 403: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	157, // 404: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	160, // 405: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	162, // 406: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	164, // 407: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	166, // 408: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	168, // 409: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	190, // 410: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	365, // [365:411] is the sub-list for method output_type
-	319, // [319:365] is the sub-list for method input_type
-	319, // [319:319] is the sub-list for extension type_name
-	319, // [319:319] is the sub-list for extension extendee
-	0,   // [0:319] is the sub-list for field type_name
+	149, // 227: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	151, // 228: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	221, // 229: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	153, // 230: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	150, // 231: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	152, // 232: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	148, // 233: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
+	147, // 234: berth.v1.StatusResponse.overdue_alarm:type_name -> berth.v1.OverdueAlarm
+	222, // 235: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
+	8,   // 236: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 237: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	222, // 238: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 239: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	221, // 240: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	222, // 241: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	222, // 242: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	154, // 243: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	211, // 244: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
+	159, // 245: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	19,  // 246: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 247: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 248: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	212, // 249: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	52,  // 250: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	73,  // 251: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	221, // 252: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
+	170, // 253: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	170, // 254: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	170, // 255: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	213, // 256: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	213, // 257: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	214, // 258: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	215, // 259: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	173, // 260: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 261: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	96,  // 262: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	96,  // 263: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 264: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 265: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 266: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	173, // 267: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	214, // 268: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	215, // 269: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	216, // 270: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	217, // 271: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	218, // 272: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	219, // 273: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	178, // 274: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 275: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 276: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 277: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	181, // 278: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 279: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	221, // 280: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 281: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 282: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	185, // 283: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	186, // 284: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	190, // 285: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	184, // 286: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	221, // 287: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 288: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 289: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	52,  // 290: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	95,  // 291: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	84,  // 292: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	73,  // 293: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	66,  // 294: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	222, // 295: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
+	14,  // 296: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
+	2,   // 297: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
+	190, // 298: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
+	189, // 299: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
+	19,  // 300: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
+	221, // 301: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
+	221, // 302: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
+	221, // 303: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 304: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	52,  // 305: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 306: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	66,  // 307: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	221, // 308: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	73,  // 309: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
+	73,  // 310: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
+	193, // 311: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	192, // 312: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	193, // 313: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 314: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 315: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	97,  // 316: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	101, // 317: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	197, // 318: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 319: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	196, // 320: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	195, // 321: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 322: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 323: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 324: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 325: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	98,  // 326: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	102, // 327: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	73,  // 328: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	73,  // 329: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	220, // 330: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 331: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 332: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 333: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 334: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 335: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 336: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 337: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	41,  // 338: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
+	45,  // 339: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	48,  // 340: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	50,  // 341: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	179, // 342: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	182, // 343: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	53,  // 344: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	55,  // 345: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	57,  // 346: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	59,  // 347: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	61,  // 348: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	110, // 349: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	63,  // 350: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	67,  // 351: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	69,  // 352: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	71,  // 353: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	74,  // 354: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	76,  // 355: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	79,  // 356: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	82,  // 357: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	85,  // 358: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	87,  // 359: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	90,  // 360: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	92,  // 361: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	97,  // 362: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	99,  // 363: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	101, // 364: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	103, // 365: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	105, // 366: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	107, // 367: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	145, // 368: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	155, // 369: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	157, // 370: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	160, // 371: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	187, // 372: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
+	162, // 373: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	164, // 374: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	166, // 375: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	168, // 376: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	191, // 377: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 378: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 379: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 380: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 381: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 382: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 383: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 384: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	42,  // 385: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
+	46,  // 386: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	49,  // 387: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	51,  // 388: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	180, // 389: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	183, // 390: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	54,  // 391: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	56,  // 392: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	58,  // 393: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	60,  // 394: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	62,  // 395: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	126, // 396: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	65,  // 397: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	68,  // 398: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	70,  // 399: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	72,  // 400: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	75,  // 401: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	77,  // 402: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	80,  // 403: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	83,  // 404: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	86,  // 405: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	88,  // 406: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	91,  // 407: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	93,  // 408: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	98,  // 409: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	100, // 410: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	102, // 411: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	104, // 412: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	106, // 413: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	108, // 414: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	146, // 415: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	156, // 416: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	158, // 417: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	161, // 418: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	188, // 419: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
+	163, // 420: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	165, // 421: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	167, // 422: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	169, // 423: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	194, // 424: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	378, // [378:425] is the sub-list for method output_type
+	331, // [331:378] is the sub-list for method input_type
+	331, // [331:331] is the sub-list for extension type_name
+	331, // [331:331] is the sub-list for extension extendee
+	0,   // [0:331] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -18617,16 +18994,16 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_AlarmOutcomes)(nil),
 	}
 	file_lookupclient_apiv1_berth_proto_msgTypes[131].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[140].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[166].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[185].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[141].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[167].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[189].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      15,
-			NumMessages:   202,
+			NumMessages:   206,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

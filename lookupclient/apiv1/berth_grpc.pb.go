@@ -2333,6 +2333,7 @@ const (
 	Cluster_ServerStatus_FullMethodName       = "/berth.v1.Cluster/ServerStatus"
 	Cluster_Discover_FullMethodName           = "/berth.v1.Cluster/Discover"
 	Cluster_WatchLeader_FullMethodName        = "/berth.v1.Cluster/WatchLeader"
+	Cluster_ListEvents_FullMethodName         = "/berth.v1.Cluster/ListEvents"
 	Cluster_RemoveServer_FullMethodName       = "/berth.v1.Cluster/RemoveServer"
 	Cluster_TransferLeadership_FullMethodName = "/berth.v1.Cluster/TransferLeadership"
 	Cluster_FinalizeUpgrade_FullMethodName    = "/berth.v1.Cluster/FinalizeUpgrade"
@@ -2354,6 +2355,9 @@ type ClusterClient interface {
 	// WatchLeader sends the leader that the responding server knows, and then each later one. A leader
 	// whose machine has died closes no connection, so members and clients call it on a follower.
 	WatchLeader(ctx context.Context, in *WatchLeaderRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchLeaderResponse], error)
+	// ListEvents returns the past events of members, kinds and leaders that the responding server
+	// retains. It omits those of identities, locks and sessions, which therefore cannot evict them.
+	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
 	// RemoveServer permanently removes a server from the cluster. Its name cannot be reused.
 	RemoveServer(ctx context.Context, in *RemoveServerRequest, opts ...grpc.CallOption) (*RemoveServerResponse, error)
 	// TransferLeadership transfers leadership to another voter.
@@ -2423,6 +2427,16 @@ func (c *clusterClient) WatchLeader(ctx context.Context, in *WatchLeaderRequest,
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Cluster_WatchLeaderClient = grpc.ServerStreamingClient[WatchLeaderResponse]
 
+func (c *clusterClient) ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListEventsResponse)
+	err := c.cc.Invoke(ctx, Cluster_ListEvents_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) RemoveServer(ctx context.Context, in *RemoveServerRequest, opts ...grpc.CallOption) (*RemoveServerResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RemoveServerResponse)
@@ -2469,6 +2483,9 @@ type ClusterServer interface {
 	// WatchLeader sends the leader that the responding server knows, and then each later one. A leader
 	// whose machine has died closes no connection, so members and clients call it on a follower.
 	WatchLeader(*WatchLeaderRequest, grpc.ServerStreamingServer[WatchLeaderResponse]) error
+	// ListEvents returns the past events of members, kinds and leaders that the responding server
+	// retains. It omits those of identities, locks and sessions, which therefore cannot evict them.
+	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
 	// RemoveServer permanently removes a server from the cluster. Its name cannot be reused.
 	RemoveServer(context.Context, *RemoveServerRequest) (*RemoveServerResponse, error)
 	// TransferLeadership transfers leadership to another voter.
@@ -2500,6 +2517,9 @@ func (UnimplementedClusterServer) Discover(context.Context, *DiscoverRequest) (*
 }
 func (UnimplementedClusterServer) WatchLeader(*WatchLeaderRequest, grpc.ServerStreamingServer[WatchLeaderResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchLeader not implemented")
+}
+func (UnimplementedClusterServer) ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListEvents not implemented")
 }
 func (UnimplementedClusterServer) RemoveServer(context.Context, *RemoveServerRequest) (*RemoveServerResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveServer not implemented")
@@ -2596,6 +2616,24 @@ func _Cluster_WatchLeader_Handler(srv interface{}, stream grpc.ServerStream) err
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Cluster_WatchLeaderServer = grpc.ServerStreamingServer[WatchLeaderResponse]
 
+func _Cluster_ListEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListEventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ListEvents(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ListEvents_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ListEvents(ctx, req.(*ListEventsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_RemoveServer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RemoveServerRequest)
 	if err := dec(in); err != nil {
@@ -2668,6 +2706,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Discover",
 			Handler:    _Cluster_Discover_Handler,
+		},
+		{
+			MethodName: "ListEvents",
+			Handler:    _Cluster_ListEvents_Handler,
 		},
 		{
 			MethodName: "RemoveServer",

@@ -135,3 +135,19 @@ func (s *Server) ClearAlarm(ctx context.Context, req *apiv1.ClearAlarmRequest) (
 	}
 	return &apiv1.ClearAlarmResponse{Changed: r.Verdict == placement.Done, Read: s.ReadInfo(ctx, t.Group.View())}, nil
 }
+
+// overdueNoteAfter is how late an alarm must be for the status to mention it. A failover or a few
+// retries delay an alarm by less.
+const overdueNoteAfter = time.Minute
+
+// overdueAlarm returns the oldest alarm of the visible kinds, or nil if none is later than
+// overdueNoteAfter.
+func overdueAlarm(v *snapshot.View, now time.Time, visible func(kind string) bool) (oldest *apiv1.OverdueAlarm) {
+	longest := overdueNoteAfter
+	for kind, earliest := range v.AlarmKinds() {
+		if late := now.Sub(apimsg.Time(earliest)); late > longest && visible(kind) {
+			oldest, longest = &apiv1.OverdueAlarm{Kind: kind, Overdue: durationpb.New(late)}, late
+		}
+	}
+	return oldest
+}

@@ -23,6 +23,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/api/diagnosis"
 	"github.com/berth/berth/raftnode/internal/api/kindload"
 	"github.com/berth/berth/raftnode/internal/api/serving"
+	"github.com/berth/berth/raftnode/internal/api/timeline"
 	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/peers/levels"
 	"github.com/berth/berth/raftnode/internal/peers/membership"
@@ -34,6 +35,7 @@ import (
 type clusterService struct {
 	apiv1.UnimplementedClusterServer
 	*serving.Base
+	timeline *timeline.Timeline
 }
 
 // progressTimeout is how long a server may take to report its progress before it counts as
@@ -75,6 +77,7 @@ func (s *clusterService) Status(ctx context.Context, _ *apiv1.StatusRequest) (*a
 			Kind: x.Kind, Strategy: v.KindSettings(x.Kind).Strategy, Member: string(x.Member), Owned: x.Owned, Share: x.Share,
 		}
 	}
+	resp.OverdueAlarm = overdueAlarm(v, time.Now(), caller.MayUse)
 	s.Backend.Monitor().Assess(resp, v, reports, caller.MayUse)
 	diagnosis.Network{Timing: t.Group.Timing(), MemberTTL: t.Driver.MemberTTL(), Ping: s.ping}.Assess(ctx, resp)
 	return resp, nil

@@ -73,6 +73,7 @@ func FuzzRequests(f *testing.F) {
 			&apiv1.RemoveRequest{Kind: "file", Key: "a", Epoch: 1 << 63, Wait: &durationpb.Duration{Seconds: -1, Nanos: 1 << 30}},
 			&apiv1.ListRequest{Kind: "file", Phase: 3, PageSize: 1, PageToken: strings.Repeat("A", 38)},
 			&apiv1.ListKindsRequest{PageSize: 1, PageToken: "file"},
+			&apiv1.ListEventsRequest{Member: "m1", Types: []apiv1.Event_Type{apiv1.Event_MEMBER_JOINED, -1}, Limit: 1},
 			&apiv1.ListKeptRequest{Kind: "file", PageSize: 1, PageToken: "ZmlsZS9h"}, &apiv1.PlaceRequest{Kind: "file", Key: "kept", Keep: true},
 			&apiv1.ListAlarmsRequest{Kind: "file", PageToken: "AAAAAAAAAAFmaWxlL2E"}, &apiv1.ClearAlarmRequest{Kind: "file", Key: "a"},
 			&apiv1.SetKindRequest{Name: "file", Strategy: "least-loaded", Attempts: 17, Retry: &apiv1.Retry{RequestId: id}},

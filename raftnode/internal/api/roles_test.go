@@ -32,7 +32,7 @@ import (
 
 // wantRoles restates the documented role of each RPC, independently of the server's table.
 var wantRoles = map[role.Role]string{
-	role.Reader:   "Lookup BatchLookup List Count ListKept ListAlarms History Watch ListMembers ListBlocks ListKinds ListSessions GetLock ListLocks Status ServerStatus Discover WatchLeader Exchange GetRebalancer",
+	role.Reader:   "Lookup BatchLookup List Count ListKept ListAlarms History Watch ListMembers ListBlocks ListKinds ListSessions GetLock ListLocks Status ServerStatus Discover WatchLeader ListEvents Exchange GetRebalancer",
 	role.Client:   "Place BatchPlace Remove OpenSession KeepSession CloseSession AcquireLock RenewLock ReleaseLock",
 	role.Member:   "DeclareStopped ReportWaits Session",
 	role.Operator: "Move DrainMember CordonMember ExpireMember Block Unblock SetKind BreakLock SetRebalancer ClearAlarm",

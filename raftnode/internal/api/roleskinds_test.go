@@ -53,6 +53,7 @@ func TestRolesKindsRefused(t *testing.T) {
 					"Placements/BatchLookup": &apiv1.BatchLookupRequest{Identities: batch}, "Placements/BatchPlace": &apiv1.BatchPlaceRequest{Identities: batch},
 					"Placements/Remove": &apiv1.RemoveRequest{Kind: kind, Key: "2"}, "Placements/Move": &apiv1.MoveRequest{Kind: kind, Key: "2", To: "m1"},
 					"Placements/List": &apiv1.ListRequest{Kind: kind}, "Placements/Watch": &apiv1.WatchRequest{Kind: kind},
+					"Cluster/ListEvents":  &apiv1.ListEventsRequest{Kind: kind},
 					"Placements/Count":    &apiv1.CountRequest{Kind: kind},
 					"Placements/ListKept": &apiv1.ListKeptRequest{Kind: kind}, "Placements/History": &apiv1.HistoryRequest{Kind: kind, Key: "1"}, "Kinds/SetKind": &apiv1.SetKindRequest{Name: kind, Attempts: 2},
 					"Placements/ListAlarms": &apiv1.ListAlarmsRequest{Kind: kind}, "Placements/ClearAlarm": &apiv1.ClearAlarmRequest{Kind: kind, Key: "1"},
@@ -123,6 +124,13 @@ func TestRolesKindsFiltered(t *testing.T) {
 			if counted.GetCount() != 3 {
 				t.Errorf("by %s: counted %d placements, want 3", by, counted.GetCount())
 			}
+		}
+		// A join names all kinds of its member, as the member list does.
+		changes := &apiv1.ListEventsRequest{Types: []apiv1.Event_Type{apiv1.Event_KIND_CHANGED, apiv1.Event_BLOCK_ADDED}}
+		check("past events", must(apiv1.NewClusterClient(one).ListEvents(ctx, changes)))
+		changes.Limit = 1
+		if list, err := apiv1.NewClusterClient(one).ListEvents(ctx, changes); err != nil || list.More {
+			t.Errorf("got %v, %v; want no sign of the other kind's change", list, err)
 		}
 		check("blocks", must(apiv1.NewBlocksClient(one).ListBlocks(ctx, &apiv1.ListBlocksRequest{})))
 		first, err := apiv1.NewPlacementsClient(one).List(ctx, &apiv1.ListRequest{PageSize: 1, CountMore: true})

@@ -11,6 +11,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/api/requestlimit"
 	"github.com/berth/berth/raftnode/internal/api/serving"
 	"github.com/berth/berth/raftnode/internal/api/stoplog"
+	"github.com/berth/berth/raftnode/internal/api/timeline"
 	"github.com/berth/berth/raftnode/internal/api/watch"
 )
 
@@ -23,6 +24,8 @@ type Server struct {
 
 	// Stops holds older events for History. It may be nil, and must be set before the first call.
 	Stops *stoplog.Log
+	// Timeline holds the events of ListEvents. The server's Raft group must feed it.
+	Timeline timeline.Timeline
 
 	locks     lockService         // also serves the lock calls of pipelines
 	pins      listPins            // the views of lists that are being read
@@ -70,7 +73,7 @@ func (s *Server) registerServices(g grpc.ServiceRegistrar) {
 	apiv1.RegisterSessionsServer(g, &s.locks)
 	apiv1.RegisterLocksServer(g, &s.locks)
 	apiv1.RegisterBlocksServer(g, &blockService{Base: s.Base})
-	apiv1.RegisterClusterServer(g, &clusterService{Base: s.Base})
+	apiv1.RegisterClusterServer(g, &clusterService{Base: s.Base, timeline: &s.Timeline})
 	apiv1.RegisterSnapshotsServer(g, &s.snapshotService)
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/leader/orders"
@@ -87,7 +89,11 @@ func (d *Driver) proposeEnds(ctx context.Context, due []placement.Incarnation, h
 	commands := make([]fsm.Command, len(due))
 	d.mu.Lock()
 	for i, inc := range due {
-		commands[i] = fsm.Command{Body: how(inc), Caller: d.mu.ended[inc]}
+		caller, byOperator := d.mu.ended[inc]
+		commands[i] = fsm.Command{Body: how(inc), Caller: caller}
+		if byOperator { // a request ID distinguishes the event from a crash, even without a caller
+			commands[i].Request = snapshot.RequestID(ulid.Make())
+		}
 	}
 	d.mu.Unlock()
 	outcomes := d.Offers.Propose(ctx, commands...)

@@ -54,6 +54,7 @@ var needs = map[string]role.Role{
 	apiv1.Cluster_ServerStatus_FullMethodName:   role.Reader,
 	apiv1.Cluster_Discover_FullMethodName:       role.Reader,
 	apiv1.Cluster_WatchLeader_FullMethodName:    role.Reader,
+	apiv1.Cluster_ListEvents_FullMethodName:     role.Reader,
 	apiv1.Pipeline_Exchange_FullMethodName:      role.Reader, // each call on it is checked too
 
 	apiv1.Placements_Place_FullMethodName:      role.Client,

@@ -84,18 +84,23 @@ func Member(m *placement.Member, load snapshot.Load) *apiv1.Member {
 
 // Kind converts the settings of a kind in v. members is the number of live members that host it.
 func Kind(v *snapshot.View, name string, members uint32) *apiv1.Kind {
-	k := v.KindSettings(name)
+	out := KindSettings(name, v.KindSettings(name))
+	out.Members, out.AwaitsMembers = members, v.AwaitsMembers(name)
+	return out
+}
+
+// KindSettings is like [Kind], but omits what depends on the members.
+func KindSettings(name string, k placement.KindSettings) *apiv1.Kind {
 	out := &apiv1.Kind{
 		Name:           name,
 		Strategy:       k.Strategy,
 		Attempts:       uint32(k.Attempts),
-		Members:        members,
 		Settle:         k.Settle.String(),
 		MemberCapacity: k.MemberCapacity,
 		Rebalance:      k.Rebalance,
 		RebalanceBy:    string(k.RebalanceBy),
+		MinMembers:     k.MinMembers,
 	}
-	out.MinMembers, out.AwaitsMembers = k.MinMembers, v.AwaitsMembers(name)
 	for _, l := range k.Required() {
 		if out.Require == nil {
 			out.Require = map[string]string{}

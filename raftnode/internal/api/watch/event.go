@@ -78,6 +78,12 @@ func subject(e *events.Event) (placement.Identity, placement.MemberID) {
 	return e.Identity, e.Member
 }
 
+// Message converts an event of a member, a kind, a block or a leader, as a watch would send it.
+func Message(e *events.Event) *apiv1.Event {
+	t, _ := watchTypesOf(e)
+	return watchMessage(e, t)
+}
+
 // watchMessage converts a ring event to an API event of type t.
 func watchMessage(e *events.Event, t apiv1.Event_Type) *apiv1.Event {
 	out := &apiv1.Event{
@@ -88,9 +94,18 @@ func watchMessage(e *events.Event, t apiv1.Event_Type) *apiv1.Event {
 	if e.Request != (snapshot.RequestID{}) {
 		out.RequestId = ulid.ULID(e.Request).String()
 	}
+	if e.Detail != nil && e.Detail.Health != nil {
+		out.Reason = describeHealth(e.Detail.Health)
+	}
 	switch t {
 	case apiv1.Event_PLACED, apiv1.Event_MOVED:
 		out.Reason = e.Reason.String()
+	case apiv1.Event_KIND_CHANGED:
+		s := e.Detail.Settings
+		out.Reason, out.NewSettings = describeSettings(s), apimsg.KindSettings(out.Kind, s.After)
+		if !s.Created {
+			out.OldSettings = apimsg.KindSettings(out.Kind, s.Before)
+		}
 	case apiv1.Event_FAILED:
 		out.Failure = e.Failure.String()
 	case apiv1.Event_MEMBER_JOINED:

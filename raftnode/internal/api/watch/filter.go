@@ -47,6 +47,20 @@ func watchFilterOf(req *apiv1.WatchRequest) (*watchFilter, error) {
 	return f, nil
 }
 
+// Matcher returns a function that reports whether a watch with the filters of req would send an event to
+// a caller. The error is an API error.
+func Matcher(req *apiv1.WatchRequest, caller access.Caller) (func(*apiv1.Event) bool, error) {
+	f, err := watchFilterOf(req)
+	if err != nil {
+		return nil, err
+	}
+	f.caller = caller
+	return func(e *apiv1.Event) bool {
+		known := e.Type >= 0 && e.Type <= eventTypeMax // a later version may have saved the event
+		return known && f.wants(e.Type, placement.Identity{Kind: e.Kind, Key: e.Key}, placement.MemberID(e.Member))
+	}, nil
+}
+
 // wants reports whether an event of type t about id and member matches. id may hold only a kind,
 // and either may be empty.
 func (f *watchFilter) wants(t apiv1.Event_Type, id placement.Identity, member placement.MemberID) bool {

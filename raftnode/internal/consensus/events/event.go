@@ -27,8 +27,8 @@ const (
 
 	// MemberJoined means that a new incarnation of a member started.
 	MemberJoined
-	// MemberChanged means that the member started or stopped being draining, cordoned, blocked or
-	// superseded.
+	// MemberChanged means that the member started or stopped being draining, cordoned, blocked,
+	// superseded or unhealthy.
 	MemberChanged
 	// RemovalsCompleted means that the removals after Detail.From and up to Detail.To have reached
 	// all servers.
@@ -80,7 +80,8 @@ type Event struct {
 	Time     uint64
 	Position int
 	Type     Type
-	// Stop is set for Stopping, and for Removed if the cluster ended a pending placement.
+	// Stop is set for Stopping. It is set for Removed if the cluster ended a pending placement, or if a
+	// draining owner released it unasked.
 	Stop Stop
 	// Cause is the command that caused the event. Request is its request ID, or zero.
 	Cause   fsm.Cause
@@ -124,6 +125,10 @@ type Detail struct {
 	Lock    *fsm.LockClaim
 	// Block is set for block list events and RetryThrottled. It must not be modified.
 	Block *fsm.BlockChange
+	// Settings is set for KindChanged, and Health for a change of a member's health. They must not be
+	// modified.
+	Settings *fsm.SettingsChange
+	Health   *fsm.HealthChange
 	// Server and Term identify the new leader in a LeaderChanged event.
 	Server string
 	Term   uint64
@@ -157,6 +162,7 @@ func (e *Event) setDetailed(out *fsm.Output, c *fsm.Change, d *Detail, from uint
 	e.setOrigin(out, c)
 	e.Type, e.Detail = detailTypes[c.Type], d
 	d.Member, d.Session, d.Lock, d.Block = c.Member, c.Session, c.Lock, c.Block
+	d.Settings, d.Health = c.Settings, c.Health
 	m := c.Member
 	switch {
 	case e.Type == RetryThrottled:

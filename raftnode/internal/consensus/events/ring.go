@@ -36,6 +36,9 @@ const (
 // Sequential readers take no lock, so they never block the writer. This is safe because an entry is
 // immutable once stored, and readers access only entries within the published extent.
 type Ring struct {
+	// Recorder may be nil. It must be set before the first call.
+	Recorder Recorder
+
 	mu sync.RWMutex
 	extent
 	// barrier is the log index up to which removals are complete.
@@ -53,6 +56,17 @@ type Ring struct {
 	published atomic.Pointer[extent]         // copy of extent for lock-free readers; initially nil
 
 	notifier notifier
+}
+
+// A Recorder receives a ring's events before they can be evicted. The ring's writer calls it, so it
+// must not block.
+type Recorder interface {
+	// Record receives each event that has a Detail. It must not modify or retain e.
+	Record(e *Event)
+	// Advance reports that Record has received all events up to a log index, which has the given time.
+	Advance(index, time uint64)
+	// Skip is like Advance, but reports that Record will never receive the remaining events up to index.
+	Skip(index, time uint64)
 }
 
 // extent describes the range of retained events.
@@ -109,6 +123,9 @@ func (r *Ring) Begin(v *snapshot.View) {
 	if v.OldestRemoval() == 0 {
 		r.barrier = v.Index // no removal up to this index is incomplete
 	}
+	if r.Recorder != nil {
+		r.Recorder.Skip(v.Index, v.Time)
+	}
 	r.publishLocked()
 }
 
@@ -134,6 +151,10 @@ func (r *Ring) Add(outputs []*fsm.Output, v *snapshot.View) {
 	}
 	if r.evicted != nil {
 		r.after, r.evicted = r.evicted.Index, nil
+	}
+	if r.Recorder != nil && len(outputs) > 0 {
+		last := outputs[len(outputs)-1]
+		r.Recorder.Advance(last.Index, last.Time)
 	}
 	r.publishLocked()
 }
@@ -203,6 +224,9 @@ func (r *Ring) commitLocked(e *Event) {
 	r.next++
 	*head = r.next
 	r.textBytes += size
+	if e.Detail != nil && r.Recorder != nil {
+		r.Recorder.Record(e)
+	}
 }
 
 // newDetailLocked returns a zeroed Detail.
@@ -233,6 +257,8 @@ func textBytes(e *Event) int {
 		n += detailBytes + len(d.Lock.Name)
 	case d.Block != nil:
 		n += detailBytes + len(d.Block.Reason) + len(d.Block.By) + len(d.Block.Identity.Key)
+	case d.Settings != nil:
+		n += detailBytes + settingsBytes
 	default:
 		n += detailBytes
 	}
@@ -252,7 +278,10 @@ func memberBytes(m *placement.Member) int {
 }
 
 // detailBytes is the size of a Detail and a lock claim, excluding their strings.
-const detailBytes = 160
+const detailBytes = 176
+
+// settingsBytes is about the largest size of a kind's old and new settings, including their strings.
+const settingsBytes = 1536
 
 // stringHeaderBytes is the size of a string header.
 const stringHeaderBytes = 16

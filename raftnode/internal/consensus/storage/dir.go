@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -152,12 +153,20 @@ func syncPath(path string) error {
 // writeFile replaces a file atomically and durably. A crash leaves either the old or the new
 // contents.
 func (d *Dir) writeFile(name string, contents []byte) error {
+	return d.streamFile(name, func(w io.Writer) error {
+		_, err := w.Write(contents)
+		return err
+	})
+}
+
+// streamFile is like writeFile, for the contents that write produces.
+func (d *Dir) streamFile(name string, write func(io.Writer) error) error {
 	tmp := d.file(name + ".tmp")
 	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
-	_, err = f.Write(contents)
+	err = write(f)
 	if err == nil {
 		err = f.Sync()
 	}

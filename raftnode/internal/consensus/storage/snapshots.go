@@ -45,6 +45,10 @@ var unsealed = []byte("not sealed yet\n")
 // be corrupt.
 type Snapshots struct {
 	*raft.FileSnapshotStore
+	// OnCreate is called before a snapshot is written, whether it is the server's own or the leader's.
+	// It may be nil, and must be set before Raft starts.
+	OnCreate func()
+
 	dir      string
 	guard    *Guard
 	newest   atomic.Uint64

@@ -22,6 +22,9 @@ func (s *Snapshots) Create(
 	configuration raft.Configuration, configurationIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
 	defer s.lockDirectory()()
+	if s.OnCreate != nil {
+		s.OnCreate()
+	}
 	sink := &sealingSink{store: s, index: index}
 	err := s.write(func() (err error) {
 		if err := s.removeAbandoned(); err != nil {
