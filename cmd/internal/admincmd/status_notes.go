@@ -27,6 +27,10 @@ func statusNotes(ctx context.Context, c *lookupclient.Client, s *apiv1.StatusRes
 	if s.MembersUnhealthy > 0 {
 		notes = append(notes, unhealthyNote(s))
 	}
+	if alarm := s.OverdueAlarm; alarm != nil {
+		notes = append(notes, fmt.Sprintf("an alarm of kind %s is overdue by %v; for the cause, run: berth alarm list --overdue",
+			alarm.Kind, alarm.Overdue.AsDuration().Truncate(time.Second)))
+	}
 	if s.UnevenKind != nil {
 		notes = append(notes, unevenNote(s.UnevenKind, s.FeatureLevel))
 	}

@@ -93,6 +93,16 @@ func (a *App) ClusterStatusAt(ctx context.Context, address string) (*apiv1.Statu
 	return ClusterStatus(ctx, c, a.Timeout)
 }
 
+// EventsAt lists the events of the server at one address, which must belong to a cluster.
+func (a *App) EventsAt(ctx context.Context, address, cluster string, req *apiv1.ListEventsRequest) (*apiv1.ListEventsResponse, error) {
+	c, err := a.openServer(address, cluster)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = c.Close() }()
+	return apiv1.NewClusterClient(c.Conn()).ListEvents(ctx, req)
+}
+
 // openServer returns a client that makes one attempt at one address. cluster may be empty.
 func (a *App) openServer(address, cluster string) (*lookupclient.Client, error) {
 	_, files := a.Endpoints()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,12 +26,9 @@ func Watch(a *cli.App) *cobra.Command {
 	var member string
 	var c *cobra.Command
 	c = cli.NewCommand("watch", "Stream the cluster's events", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		for _, name := range types {
-			t, ok := apiv1.Event_Type_value[strings.ToUpper(strings.ReplaceAll(strings.ReplaceAll(name, "-", "_"), " ", "_"))]
-			if !ok || t == int32(apiv1.Event_UNSPECIFIED) {
-				return cli.Usagef("invalid --type %q: must be one of %s", name, strings.Join(eventNames(), ", "))
-			}
-			w.config.Types = append(w.config.Types, apiv1.Event_Type(t))
+		var err error
+		if w.config.Types, err = parseEventTypes(types, eventNames()); err != nil {
+			return err
 		}
 		if c.Flags().Changed("since") {
 			w.config.Since, w.config.AnyGeneration = &lookupclient.Position{Index: since}, true
@@ -45,6 +43,7 @@ func Watch(a *cli.App) *cobra.Command {
 	c.Long = `Stream the cluster's events in log order until interrupted (exit status 0). Each event is delivered
 once, even if the server fails. --since starts after a log index, if the servers still retain it.
 --snapshot first prints the current state, and prints it again if the watch falls too far behind.
+To look back by time, use berth events.
 
 The watch keeps retrying while no server is reachable. If none is reachable within --timeout at the
 start, it exits with status 4.
@@ -73,6 +72,18 @@ crashed repeatedly and will not be placed for a while; the event gives the count
 	})
 	a.AddClientFlags(c)
 	return c
+}
+
+// parseEventTypes parses the values of --type, which must be among the allowed names.
+func parseEventTypes(names, allowed []string) (types []apiv1.Event_Type, err error) {
+	for _, name := range names {
+		t := apiv1.Event_Type(apiv1.Event_Type_value[strings.ToUpper(strings.NewReplacer("-", "_", " ", "_").Replace(name))])
+		if !slices.Contains(allowed, eventName(t)) {
+			return nil, cli.Usagef("invalid --type %q: must be one of %s", name, strings.Join(allowed, ", "))
+		}
+		types = append(types, t)
+	}
+	return types, nil
 }
 
 // eventNames returns the event types as --type spells them.
@@ -247,7 +258,8 @@ func subjectText(e *apiv1.Event) string {
 func eventCause(e *apiv1.Event) string {
 	text := e.Cause
 	switch e.Type {
-	case apiv1.Event_PLACED, apiv1.Event_MOVED, apiv1.Event_LOCK_LOST, apiv1.Event_BLOCK_ADDED, apiv1.Event_RETRY_THROTTLED:
+	case apiv1.Event_PLACED, apiv1.Event_MOVED, apiv1.Event_LOCK_LOST, apiv1.Event_BLOCK_ADDED, apiv1.Event_RETRY_THROTTLED,
+		apiv1.Event_KIND_CHANGED, apiv1.Event_MEMBER_LIVE, apiv1.Event_MEMBER_DRAINING:
 		if e.Reason != "" {
 			text += ": " + e.Reason
 		}

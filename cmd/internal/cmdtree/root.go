@@ -26,7 +26,7 @@ func New(a *cli.App) *cobra.Command {
 			clientcmd.List(a), clientcmd.Count(a), clientcmd.Watch(a), clientcmd.Lock(a), clientcmd.Alarm(a),
 			admincmd.Block(a), admincmd.Unblock(a)),
 		inGroup("cluster",
-			admincmd.Status(a), admincmd.Member(a), admincmd.Kind(a), admincmd.Plan(a),
+			admincmd.Status(a), clientcmd.Events(a), admincmd.Member(a), admincmd.Kind(a), admincmd.Plan(a),
 			admincmd.Rebalance(a), admincmd.Rebalancer(a), admincmd.Server(a), admincmd.Upgrade(a), admincmd.Snapshot(a),
 			admincmd.Bench(a), admincmd.Explain(a), admincmd.Console(a), admincmd.Debug(a), admincmd.Context(a)),
 		inGroup("running",
