@@ -15,6 +15,7 @@ test("killed and stalled servers", async (t) => {
   const atLeader = await box.open(`http://${leader.http}/console/`);
   const events = await box.open(`http://${leader.http}/console/#/events?kind=cart&types=settled`);
   const atFollower = await box.open(`http://${follower.http}/console/`);
+  await events.sees(".empty", "No event matches so far");
   await place(leader, "cart", ["before"]);
   await events.sees("td", "cart/before");
   await atLeader.sees(".verdict", "Healthy");

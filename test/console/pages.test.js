@@ -117,7 +117,7 @@ test("locks", async () => {
 
 test("events", async () => {
   const { page, sees, go, check } = await open("/#/events?kind=room&prefix=live&types=settled");
-  await sees(".empty", "No recent event matches");
+  await sees(".empty", "No event matches so far");
   await place(server, "cart", ["live-cart"]);
   await place(server, "room", ["elsewhere", "live-1"]);
   await sees("tbody", "room/live-1");
@@ -138,12 +138,13 @@ test("events", async () => {
 
 test("users' text stays text", async () => {
   const keys = [markup, "..", ".", "a/../b//c/", "100% ?x=1&y#z+", "%41", "x:place", "é 日本語 👩\u200D💻", "gpj.\u202Eexe"];
+  const { page, sees, go, check } = await open("/#/events?kind=device");
+  await sees(".empty", "No event matches so far");
   const placements = await place(server, "device", keys);
   for (const name of [markup, ".."]) await post(server, `locks%2F${encodeURIComponent(name)}:acquire`, { holder: markup, ttl: "5m" });
   await post(server, "blocks", { kind: "device", key: "blocked", reason: markup });
   box.start("host", "--server", server.grpc, "--name", "marked", "--kinds", "other", "--label", "note=<b>bold</b>");
 
-  const { page, sees, go, check } = await open("/#/events?kind=device");
   const noMarkup = async () => assert.equal(await page.locator("main img, main :is(td, dd, h2) b").count(), 0);
   await sees("td", `device/${markup}`);
   await noMarkup();
@@ -226,36 +227,51 @@ test("after a burst, the newest events are shown, and the skipped ones counted",
   await box.berth("kind", "set", "file", "--settle", "on-place", "--server", server.grpc); // two events each, however slow the members are
   await page.clock.setFixedTime(Date.now()); // so that all events arrive within one second
   await go("#/events?prefix=burst&types=placed,settled");
-  await sees(".empty", "No recent event matches");
+  await sees(".empty", "No event matches so far");
   for (const batch of numbered(3, "burst-")) await place(server, "file", numbered(900, `${batch}-`));
   await place(server, "file", ["burst-last"]);
-  for (const when of ["while it was open", "before it was opened"]) {
-    await sees("tbody tr:first-child", /settledfile\/burst-last/);
-    await sees("h2", "Newest events first");
-    assert.equal(await page.locator(".skipped").textContent(), "Showing the newest 500. Skipped 4,902 older events.", `a burst ${when}`);
-    await page.reload();
-  }
+  await sees("tbody tr:first-child", /settledfile\/burst-last/);
+  await sees("h2", "Newest events first");
+  assert.equal(await page.locator(".skipped").textContent(), "Showing the newest 500. Skipped 4,902 older events.");
   await check();
 });
 
-test("the newest events are found behind many log entries without any", async () => {
-  const { page, sees, go, check } = await open("/");
-  await place(server, "file", ["quiet"]);
-  const { index } = (await post(server, "placements/file/quiet:place", {})).read;
-  // Instead of committing a thousand entries, the test moves the tail's first start past the event.
-  await page.route(/v1\/server$/, (route) => route.fulfill({ json: { index: String(Number(index) + 1000) } }));
-  await go("#/events?prefix=quiet&types=settled");
-  await sees("tbody", "file/quiet");
-  assert.equal(await page.locator("tbody tr").count(), 1);
+test("the events start with the past of members, kinds and leaders, and continue without a repeat", async () => {
+  /** @param {...string} args */
+  const berth = (...args) => box.berth(...args, "--server", server.grpc);
+  await berth("member", "cordon", "host-1");
+  await berth("kind", "set", "past", "--attempts", "7");
+  await place(server, "file", ["before-the-page"]);
+  const { page, sees, go, check } = await open("/#/events");
+  await sees("tbody", /kind changedpast.*created, attempts \d -> 7.*member cordonedhost-1.*an operator's command.*member joined.*leader changed/);
+  await berth("member", "uncordon", "host-1");
+  await sees("tbody", /member uncordonedhost-1.*kind changedpast/);
+  assert.equal(await page.locator("tbody tr", { hasText: "member cordoned" }).count(), 1);
+  assert.equal(await page.locator("tbody tr", { hasText: "before-the-page" }).count(), 0);
 
-  // The same if the server lacks the start of the backlog, so that the tail skips most of it.
-  await page.unrouteAll({ behavior: "wait" });
-  const { read } = await post(server, "placements/file/overflow:place", {});
-  const details = [{ reason: "INDEX_COMPACTED", metadata: { oldest: read.index, index: read.index } }];
-  await page.route(/:watch/, (route) => route.fulfill({ status: 400, json: { error: { message: "gone", details } } }), { times: 1 });
-  await go("#/events?prefix=overflow&types=settled");
-  await sees("tbody", "file/overflow");
-  assert.equal(await page.locator("tbody tr").count(), 1);
+  await page.getByLabel("Types").selectOption({ label: "Members" });
+  await page.getByRole("button", { name: "Filter" }).click();
+  await page.locator("tbody tr", { hasText: "kind changed" }).first().waitFor({ state: "detached" });
+  await sees("tbody", /member uncordoned.*member cordoned.*member joined/);
+
+  const { read, cluster } = await (await fetch(`http://${server.http}/v1/events`)).json();
+  const gaps = [{ lastIndex: "9", lastTime: new Date().toISOString() }];
+  await page.route(/v1\/events/, (route) => route.fulfill({ json: { gaps, read, cluster } }), { times: 1 });
+  await go("#/events?member=forgotten");
+  await sees("tr.gap", "This server may lack events up to");
+  assert.equal(await page.locator(".empty").count(), 0);
+
+  await page.route(/v1\/events/, (route) => route.fulfill({ status: 404, json: { message: "Not Found" } }), { times: 1 });
+  await go("#/events?member=host-1");
+  await sees("tr.gap", "too old to list them");
+  await check();
+});
+
+test("the members of a kind are only those that host it", async () => {
+  box.start("host", "--server", server.grpc, "--name", "lonely", "--kinds", "rare");
+  const { page, sees, check } = await open("/#/members?kind=rare");
+  await sees("tbody", "lonely");
+  assert.doesNotMatch(await page.locator("main").innerText(), /host-1/);
   await check();
 });
 

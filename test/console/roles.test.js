@@ -53,7 +53,7 @@ test("a browser without a certificate or a role is told so", async () => {
 test("a reader sees every page", async () => {
   const { sees, go, check } = await openAs("reader");
   await sees(".legend", /^cart 1secret 1$/);
-  for (const [hash, text] of [["#/overview", "Healthy"], ["#/identity?id=secret/1", "Ownershop"], ["#/kinds", "2 kinds"], ["#/blocks", "No member or"], ["#/locks", "No lock has"], ["#/events", "secret/1"]]) {
+  for (const [hash, text] of [["#/overview", "Healthy"], ["#/identity?id=secret/1", "Ownershop"], ["#/kinds", "2 kinds"], ["#/blocks", "No member or"], ["#/locks", "No lock has"], ["#/events", "member joined"]]) {
     await go(hash);
     await sees("main", text);
     await sees("#freshness", "Live");
@@ -64,11 +64,12 @@ test("a reader sees every page", async () => {
 test("a reader that is limited to kinds sees only those", async () => {
   const { page, sees, go, check } = await openAs("carts");
   await sees(".legend", /^cart 1other kinds 1$/);
-  for (const [hash, ...texts] of [["#/identity", "cart/1"], ["#/kinds", "rendezvous"], ["#/events", "cart/1"], ["#/member?name=shop", "cart1.00×", "cart/1"]]) {
+  for (const [hash, ...texts] of [["#/identity", "cart/1"], ["#/kinds", "rendezvous"], ["#/events", "member joined"], ["#/member?name=shop", "cart1.00×", "member joined"]]) {
     await go(hash);
     for (const text of texts) await sees("tbody", text);
     assert.doesNotMatch(await page.locator("main").innerText(), /secret/);
   }
+  await sees(".title", "2 placements"); // as in the list of members
   await go("#/kind?name=secret");
   await sees(".empty", "There is no kind secret that you may see");
   for (const hash of ["#/identity?id=secret/1", "#/events?kind=secret"]) {
@@ -83,6 +84,8 @@ test("berth console needs no certificate in the browser", async () => {
   const { sees, go, check } = await box.open(String(line).trim());
   await sees(".verdict", "Healthy");
   await go("#/events");
-  await sees("tbody", "cart/1"); // a stream
+  await sees("tbody", "member joined");
+  await box.berth("place", "cart/streamed", "--server", server, ...tls("host"));
+  await sees("tbody", "cart/streamed");
   await check();
 });

@@ -4,7 +4,7 @@ import { h, patch } from "./dom.js";
 import { notify } from "./feed.js";
 import { count, plural, timestamp } from "./format.js";
 import { Tail } from "./tail.js";
-import { badge, empty, identityLink, loading, lockLink, memberLink, muted, table, tableRow, userText } from "./widgets.js";
+import { badge, empty, identityLink, loading, lockLink, memberLink, muted, note, table, tableRow, userText } from "./widgets.js";
 
 /** @import {ClusterEvent} from "./types.js" */
 /** @import {Entry} from "./tail.js" */
@@ -42,6 +42,7 @@ export function eventDetails(e) {
     e.placements && plural(e.placements, "placement"),
     e.reason,
     /^(STOPPING|UNSETTLED|REMOVED|SESSION_ENDED)$/.test(e.type) && e.cause && e.cause !== "none" && `cause: ${e.cause}`,
+    e.type.startsWith("MEMBER_") && e.requestId && e.cause !== "join" && "an operator's command",
     e.caller && `by ${e.caller}`,
   ].filter(Boolean);
   return [muted(details.map((d, i) => [i > 0 && " · ", h("bdi", {}, d)])), e.failure && h("small", { class: "failure" }, h("bdi", {}, e.failure))];
@@ -62,7 +63,9 @@ export function eventList({ title, filter, rowsMax }, signal) {
   const list = table("Events", columns, []);
   const rows = /** @type {HTMLElement} */ (list.querySelector("tbody"));
   const message = h("div");
-  const element = h("section", { class: "card data events" }, h("div", { class: "toolbar" }, h("div", {}, heading, summary), button), list, message);
+  const toolbar = h("div", { class: "toolbar" }, h("div", {}, heading, summary), button);
+  const scope = note("Events of identities, locks and sessions begin when this page opens. For earlier ones, see an identity's history.");
+  const element = h("section", { class: "card data events" }, toolbar, list, message, scope);
 
   /** @type {Entry[]} the newest entries that have no row yet */
   let waiting = [];
@@ -71,7 +74,6 @@ export function eventList({ title, filter, rowsMax }, signal) {
   let paused = false;
   let timer = 0;
   let drawnAt = Date.now();
-  let rowsObsolete = false;
 
   /** @param {Entry[]} entries */
   function deliver(entries) {
@@ -82,12 +84,7 @@ export function eventList({ title, filter, rowsMax }, signal) {
       notify();
     }, drawMs);
   }
-  function restart() {
-    waiting = [];
-    received = receivedWhenDrawn = 0;
-    rowsObsolete = true;
-  }
-  const tail = new Tail(filter, { wanted: rowsMax, deliver, restart }, signal);
+  const tail = new Tail(filter, { wanted: rowsMax, deliver }, signal);
   button.addEventListener("click", () => {
     paused = !paused;
     button.textContent = paused ? "Resume" : "Pause";
@@ -95,8 +92,6 @@ export function eventList({ title, filter, rowsMax }, signal) {
   });
 
   function drawWaiting() {
-    if (rowsObsolete) rows.replaceChildren();
-    rowsObsolete = false;
     drawnAt = Date.now();
     rows.prepend(...waiting.reverse().map(entryRow));
     while (rows.childElementCount > rowsMax) rows.lastElementChild?.remove();
@@ -118,7 +113,7 @@ export function eventList({ title, filter, rowsMax }, signal) {
     list.hidden = rows.childElementCount === 0;
     patch(heading, headingText());
     if (tail.rejection) patch(message, h("p", { class: "problem", role: "alert" }, `The server rejected the filter: ${tail.rejection}`));
-    else patch(message, list.hidden && (tail.updated && !tail.behind ? empty("No recent event matches. New ones appear here as they happen.") : loading(tail)));
+    else patch(message, list.hidden && (tail.updated && !tail.behind ? empty("No event matches so far. New ones appear here as they happen.") : loading(tail)));
   }
 
   return { element, tail, render };

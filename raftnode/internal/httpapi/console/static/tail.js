@@ -1,14 +1,12 @@
-// Follows a watch stream, and resumes it after a failure without repeating an event.
+// Lists the past events of members, kinds and leaders, and then follows a watch stream. It resumes the
+// stream after a failure without repeating an event.
 
 import { ApiError, asApiError, getJSON, query, request, statusError } from "./api.js";
 import { notify, pause } from "./feed.js";
+import { timestamp } from "./format.js";
 
-/** @import {ClusterEvent, Mark, WatchMessage} from "./types.js" */
+/** @import {ClusterEvent, EventList, Mark, WatchMessage} from "./types.js" */
 
-// A new tail starts this many log entries in the past. Entries need not have events, so if these have
-// too few, it starts again further back.
-const shortBacklog = 1000n;
-const longBacklog = 1_000_000n;
 // A stream that is faster is closed for a moment, because it burdens the server. The next one resumes
 // where it ended, and has no limit until it has caught up.
 const eventsPerSecondMax = 5000;
@@ -23,7 +21,6 @@ const retryMs = 1000;
  * @typedef {object} Receiver
  * @property {number} wanted how many events of the past it can show
  * @property {(entries: Entry[]) => void} deliver
- * @property {() => void} restart announces that the entries so far will be delivered again
  */
 
 /**
@@ -66,9 +63,6 @@ export class Tail {
   /** @type {Mark | undefined} where to resume; without an index, at the present */
   #position;
   #cluster = "";
-  #mayGoBack = false; // whether there may be events before the start
-  #startHalvings = 3; // see #skipToRetained
-  #started = false; // whether a message has arrived since the tail chose its start
   #misses = 0; // how often the server has lacked the position since the tail last caught up
 
   /**
@@ -108,7 +102,7 @@ export class Tail {
    * @param {AbortSignal} signal
    */
   async #follow(stream, signal) {
-    this.#position ??= await this.#startPosition(signal);
+    this.#position ??= await this.#listPast(signal);
     let watchdog = 0;
     const expectData = () => {
       clearTimeout(watchdog);
@@ -131,7 +125,6 @@ export class Tail {
     for await (const { reset, events = [], partial, mark } of messages(response, expectData)) {
       this.updated = Date.now();
       this.error = null;
-      this.#started = true;
       if (reset) return this.#skipLost(reset.index ?? "0"); // a snapshot of everything would follow
       incomplete = this.#advance(incomplete.concat(events), partial ?? false, mark);
       total += events.length;
@@ -139,10 +132,6 @@ export class Tail {
       const live = newestAtStart !== undefined && !this.behind;
       newestAtStart ??= BigInt(mark?.newest ?? 0);
       this.behind = BigInt(this.#position?.index ?? 0) < newestAtStart;
-      if (this.#mayGoBack && !this.behind) {
-        this.#mayGoBack = false;
-        if (total < this.#receiver.wanted) return this.#goBack(newestAtStart);
-      }
       if (!live) continue;
       this.#misses = 0;
       if (this.updated - second.start > 1000) second = { start: this.updated, events: 0 };
@@ -156,29 +145,28 @@ export class Tail {
   }
 
   /**
+   * Delivers the events of the past, and returns the position after them.
    * @param {AbortSignal} signal
    * @returns {Promise<Mark>}
    */
-  async #startPosition(signal) {
-    /** @type {{index?: string}} */
-    const { index = "0" } = await getJSON("v1/server", signal);
-    this.#mayGoBack = BigInt(index) > shortBacklog;
-    return before(BigInt(index), shortBacklog);
-  }
-
-  /**
-   * Starts again with the long backlog, and returns how many milliseconds to rest.
-   * @param {bigint} newest a log index
-   */
-  #goBack(newest) {
-    this.#position = before(newest, longBacklog);
-    if (this.truncated) this.#startHalvings--;
-    this.truncated = false;
-    this.#started = false;
-    this.#misses = 0;
-    this.behind = true;
-    this.#receiver.restart();
-    return 0;
+  async #listPast(signal) {
+    const { prefix, ...filter } = this.#filter;
+    if (prefix) return {}; // the list has no events of identities
+    try {
+      // One more than fits shows whether older ones exist.
+      /** @type {EventList} */
+      const list = await getJSON(`v1/events${query({ ...filter, limit: this.#receiver.wanted + 1 })}`, signal);
+      this.updated = Date.now();
+      this.truncated = Boolean(list.more ?? list.gaps);
+      this.#cluster = list.cluster;
+      this.#receiver.deliver(entriesOf(list));
+      notify();
+      return { index: list.read.index };
+    } catch (error) {
+      if (![404, 501].includes(asApiError(error).httpStatus)) throw error;
+      this.#receiver.deliver([{ gap: "Earlier events are missing: this server is too old to list them." }]);
+      return {};
+    }
   }
 
   /**
@@ -214,14 +202,9 @@ export class Tail {
    * @param {Record<string, string>} retained the log indexes oldest and index
    */
   #skipToRetained({ oldest, index }) {
-    // Reading all that the server has takes seconds. So a new tail starts with the last eighth, and
-    // doubles that while it has too few events.
-    const startHalvings = this.#started ? 0 : this.#startHalvings;
-    const halvings = this.#misses + startHalvings;
-    const distance = (BigInt(index) - BigInt(oldest)) >> BigInt(halvings);
+    const distance = (BigInt(index) - BigInt(oldest)) >> BigInt(this.#misses);
     this.#position = { ...this.#position, index: String(BigInt(index) - distance) };
     this.#miss();
-    this.#mayGoBack = startHalvings > 0;
   }
 
   /**
@@ -237,10 +220,9 @@ export class Tail {
   }
 
   #miss() {
-    if (this.#started && this.#misses === 0) this.#receiver.deliver([{ gap: "Events are missing here: the server no longer has them." }]);
+    if (this.#misses === 0) this.#receiver.deliver([{ gap: "Events are missing here: the server no longer has them." }]);
     this.#misses++;
     this.truncated = true;
-    this.#mayGoBack = false;
     this.behind = true;
   }
 
@@ -269,9 +251,14 @@ export class Tail {
 }
 
 /**
- * Returns the position some log entries before an index.
- * @param {bigint} index
- * @param {bigint} entries
- * @returns {Mark}
+ * Returns the events and the gaps of a list, in log order.
+ * @param {EventList} list
+ * @returns {Entry[]}
  */
-const before = (index, entries) => ({ index: String(index > entries ? index - entries : 0n) });
+function entriesOf({ events = [], gaps = [] }) {
+  const missing = gaps.map(({ afterTime, lastTime, lastIndex }) => {
+    const period = afterTime ? `from ${timestamp(afterTime)} to` : "up to";
+    return { index: lastIndex, gap: `This server may lack events ${period} ${timestamp(lastTime)}. berth events also asks the others.` };
+  });
+  return [...events, ...missing].sort((a, b) => Number(BigInt(a.index) - BigInt(b.index)));
+}

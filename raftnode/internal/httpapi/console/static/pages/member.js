@@ -64,8 +64,9 @@ function draw(name, { incarnations, counts }) {
   if (!member) return card(userText(name), empty("No member has this name now. It may have left or expired."));
   const others = incarnations.filter((m) => m !== member);
   const link = h("a", { href: href("identity", { member: name }) }, "List its placements");
+  const total = muted(plural(owned(member), "placement")); // as in the list; counts has only the reader's kinds
   return [
-    h("div", { class: "title" }, h("h2", {}, userText(name)), stateBadges(member), counts && muted(plural(counts.count, "placement")), link),
+    h("div", { class: "title" }, h("h2", {}, userText(name)), stateBadges(member), total, link),
     h("div", { class: "pair" }, stateCard(member, others, counts), sharesCard(member, counts)),
   ];
 }

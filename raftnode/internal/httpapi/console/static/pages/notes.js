@@ -42,7 +42,7 @@ export async function loadLockWait(s, signal) {
  * @param {Claim | undefined} lockWait
  */
 export function notesCard(s, lockWait) {
-  const notes = [votersNote(s), lockWait && lockWaitNote(s, lockWait), unhealthyNote(s), unevenNote(s)];
+  const notes = [votersNote(s), lockWait && lockWaitNote(s, lockWait), unhealthyNote(s), overdueNote(s), unevenNote(s)];
   const items = notes.flatMap((content) => (content ? [h("li", {}, content)] : []));
   return items.length > 0 && card("Notes", h("ul", { class: "notes" }, items));
 }
@@ -70,6 +70,13 @@ function unhealthyNote({ membersUnhealthy: total, firstUnhealthyMember: first })
   if (!total) return null;
   const rest = total === 1 ? " is unhealthy. See its log, " : ` and ${count(total - 1)} more are unhealthy. See their logs, `;
   return ["Member ", memberLink(first), rest, "and ", h("a", { href: href("members") }, "the members"), " or ", command("berth member list")];
+}
+
+/** @param {Status} s */
+function overdueNote({ overdueAlarm: alarm }) {
+  if (!alarm) return null;
+  const late = duration(Math.floor(seconds(alarm.overdue)));
+  return ["An alarm of kind ", kindLink(alarm.kind), ` is overdue by ${late}. For the cause, see `, h("a", { href: href("alarms") }, "the alarms"), "."];
 }
 
 /**
