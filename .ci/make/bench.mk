@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: bench bench-agent bench-app bench-alarms bench10m churn peers bench-incidents growth
+.PHONY: bench bench-agent bench-app bench-alarms bench-events bench10m churn peers bench-incidents growth
 
 bench: ## Benchmarks: run all benchmarks
 	$(GO) test -run '^$$' -bench . -timeout 60m ./...
@@ -16,6 +16,11 @@ bench-app: databases ## Benchmarks: compare an application on berth with statele
 
 bench-alarms: ## Benchmarks: measure how late alarms are, 100,000 that are due together, and a million that wait: about 90 seconds
 	$(GO) test -p 1 -run '^$$' -bench Alarms_ ./raftnode ./raftnode/internal/leader/alarms
+
+bench-events: ## Benchmarks: time berth events after a million placements, and compare the rate of placements with the last release (or the commit EARLIER): about two minutes
+	$(SCRIPTS)/build-earlier bin/earlier $(EARLIER)
+	$(GO) test -run '^$$' -bench Events_List -benchtime 9x ./test/fleet
+	EARLIER_BERTH=$(CURDIR)/bin/earlier/berth $(GO) test -run '^$$' -bench Events_PlacementRate -benchtime 31x ./test/fleet
 
 bench10m: ## Benchmarks: compare the index with Go maps at ten million identities: about 15 minutes, 12 GB
 	$(GO) test ./snapshot -run '^$$' -bench 'Lookup|Update|Stall' -benchtime 100x -timeout 60m -identities 10000000
