@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/berth/berth/internal/faulttable"
 	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/jepsen-lite/history"
 )
@@ -93,11 +94,12 @@ func TestSummarize(t *testing.T) {
 }
 
 func TestSummarize_ListsWhatWasNotTestedOnce(t *testing.T) {
+	both, _ := JoinRisk("a write", []string{"a load", "a COMMIT"})
 	h := &history.History{
 		Run: history.Run{Faults: []string{"reset", "freeze"}},
 		Experiments: []history.Timed[history.Experiment]{
-			{V: history.Experiment{Name: "reset", Risk: JoinRisk("a write", []string{"a load"})}},
-			{V: history.Experiment{Name: "freeze", Risk: JoinRisk("a write", []string{"a load", "a COMMIT"})}},
+			{V: history.Experiment{Name: "reset", Risk: "a write" + notTested + "a load"}},
+			{V: history.Experiment{Name: "freeze", Risk: both}},
 		},
 		End: &history.Timed[history.End]{},
 	}
@@ -108,12 +110,32 @@ func TestSummarize_ListsWhatWasNotTestedOnce(t *testing.T) {
 }
 
 func TestAdvice_NamesSectionsOfTheManual(t *testing.T) {
-	for _, a := range append(slices.Collect(maps.Values(adviceByExperiment)), duplicateAdvice) {
+	for _, a := range append(slices.Collect(maps.Values(adviceByExperiment)), duplicateAdvice, generalAdvice) {
 		file, anchor, _ := strings.Cut(a.manual, "#")
 		page, err := os.ReadFile("../../../" + file)
 		heading := "# " + strings.ReplaceAll(anchor, "-", " ") + "\n"
 		if !strings.Contains(strings.ToLower(string(page)), heading) {
 			t.Errorf("%s does not exist (%v)", a.manual, err)
 		}
+	}
+}
+
+func TestJoinRisk_CutsNoLine(t *testing.T) {
+	line := strings.Repeat("x", 1000)
+	text, omitted := JoinRisk("a write", slices.Repeat([]string{line}, 5))
+	if strings.Count(text, line) != 3 || len(omitted) != 2 || !strings.Contains(text, notTested+"2 more") {
+		t.Errorf("got %d bytes and %d omitted lines, want 3 lines and a note about 2 more", len(text), len(omitted))
+	}
+}
+
+func TestAdvice_FollowsFromTheFault(t *testing.T) {
+	for _, row := range faulttable.Rows {
+		v := &Violation{Experiment: row.Experiment, Story: []Line{{Text: "app-1 owns the key"}, {Text: row.Step()}}}
+		if got := adviceFor(v).cause; got != row.Advice {
+			t.Errorf("%s: got %q, want %q", row, got, row.Advice)
+		}
+	}
+	if got := adviceFor(&Violation{Experiment: "reset"}); got != generalAdvice {
+		t.Errorf("a story without a fault: got %+v, want the general advice", got)
 	}
 }

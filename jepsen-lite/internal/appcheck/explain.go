@@ -15,7 +15,7 @@ type Violation struct {
 	Why        string `json:"why"`
 	Duplicate  bool   `json:"duplicate,omitempty"`
 	Story      []Line `json:"story"`
-	// Cause is the usual mistake behind a violation in this experiment. Manual is the section about it.
+	// Cause is the usual mistake behind a violation with this fault. Manual is the section about it.
 	Cause  string `json:"cause"`
 	Manual string `json:"manual"`
 	// Again is the command that repeats only this experiment.
@@ -50,8 +50,6 @@ func (l Line) String() string {
 
 func explain(f *Finding, requests []Request, steps []history.Timed[history.Step]) *Violation {
 	v := &Violation{Experiment: f.read.V.Experiment, Key: f.read.V.Key, Why: f.Why, Duplicate: f.duplicate}
-	a := adviceFor(v)
-	v.Cause, v.Manual = a.cause, a.manual
 	for _, s := range steps {
 		if s.V.Key == v.Key && s.At <= f.read.At {
 			v.Story = append(v.Story, Line{s.At, kindStep, s.V.Text})
@@ -68,6 +66,8 @@ func explain(f *Finding, requests []Request, steps []history.Timed[history.Step]
 		}
 	}
 	slices.SortStableFunc(v.Story, func(a, b Line) int { return cmp.Compare(a.At, b.At) })
+	a := adviceFor(v)
+	v.Cause, v.Manual = a.cause, a.manual
 	return v
 }
 

@@ -7,6 +7,7 @@
 package appcheck
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -52,9 +53,18 @@ type Outcome struct {
 // [history.Experiment.Risk], because earlier releases reject a history with another field.
 const notTested = "; not tested: "
 
-// JoinRisk returns the text for [history.Experiment.Risk].
-func JoinRisk(risk string, untested []string) string {
-	return strings.Join(append([]string{risk}, untested...), notTested)
+// riskBytesMax keeps a risk, and a last line about the omitted ones, within the limit of a history.
+const riskBytesMax = 3900
+
+// JoinRisk returns the text for [history.Experiment.Risk], and the untested risks that did not fit into it.
+func JoinRisk(risk string, untested []string) (text string, omitted []string) {
+	for i, what := range untested {
+		if len(risk)+len(notTested)+len(what) > riskBytesMax {
+			return fmt.Sprintf("%s%s%d more, which the log of the run names", risk, notTested, len(untested)-i), untested[i:]
+		}
+		risk += notTested + what
+	}
+	return risk, nil
 }
 
 // Applies reports whether h is a history of berth fault app.

@@ -52,7 +52,11 @@ func (r *run) try(ctx context.Context, e experiment) outcome {
 	defer a.cancel(nil)
 	risk := e.script(a)
 	a.heal()
-	return outcome{appcheck.JoinRisk(risk, a.untested), context.Cause(a.ctx), a.check()}
+	risk, omitted := appcheck.JoinRisk(risk, a.untested)
+	for _, what := range omitted {
+		r.logf(e.name, "not tested: %s", what)
+	}
+	return outcome{risk, context.Cause(a.ctx), a.check()}
 }
 
 // fail ends the attempt, unless err is nil.

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// controlWrites exceeds the writes of any experiment to one key, so that a read which shows only
-	// the newest values fails here, and not as a violation.
+	// controlWrites exceeds the usual writes of an experiment to one key, so that a read which shows only
+	// the newest values fails here, and not as a violation. A read that shows more is not judged.
 	controlWrites = 20
 	// idleTime is how long the proxy watches the idle service, to learn its pings and background queries.
 	idleTime = 1200 * time.Millisecond
@@ -36,18 +36,25 @@ func control(a *attempt) string {
 	a.read(k)
 	if f := a.check(); f != nil {
 		r := a.send(a.workload.read, k, via)
-		hint := ""
-		if len(r.Seen) > 0 {
-			hint = " (if it shows one page, raise the page size)"
-		}
 		a.fail(fmt.Errorf("even without faults, %s does not show the writes%s: %s; its response has status %d and the body %q",
-			a.workload.read.flag, hint, f.Why, r.Status, a.excerpt(r.body)))
+			a.workload.read.flag, explainPartialRead(r.Seen), f.Why, r.Status, a.excerpt(r.body)))
 	}
 	if !a.poll(reactionTime, func() bool { return a.ownerOf(k) != nil }) {
 		a.fail(errors.New("the requests have placed no identity for {key}: berth must route their path by that key"))
 	}
 	a.writeTrace = a.surveyWrite()
 	return "the writes were read back; each has " + english.Plural(len(a.writeTrace), "visible statement", "")
+}
+
+// explainPartialRead names the likely cause if the control's read shows only some of the writes.
+func explainPartialRead(seen []int) string {
+	switch len(seen) {
+	case 0:
+		return ""
+	case 1:
+		return " (if each write overwrites the value, give the test a route that appends or counts, through the same store)"
+	}
+	return " (if it shows one page, raise the page size)"
 }
 
 // probe makes the first request of a template, and names the likely cause if it fails.

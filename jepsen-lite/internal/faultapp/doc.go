@@ -3,9 +3,10 @@
 // database. docs/test-your-service.md explains how to use it.
 //
 // Random kills almost never reveal a fencing bug, because a statement must be in flight for a whole
-// takeover. So the experiments are scripts that hold such a statement. Start with experiments.go,
-// reset.go and takeover.go. Their steps are in steps.go and hold.go, survey.go finds the statements to
-// hold, and package appcheck judges what they record.
+// takeover. So the experiments in experiments.go hold such statements. survey.go finds them, and cell.go
+// crosses them with the rows of package faulttable. runner.go runs those cells: hold.go holds a statement,
+// play.go and takeover.go play its fate, and race.go decides what to repeat. Package appcheck judges what
+// they record.
 //
 // A timeout only decides whether an experiment has missed its risk, and never causes a violation.
 package faultapp

@@ -2,10 +2,13 @@ package faultapp
 
 import (
 	"fmt"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/dustin/go-humanize/english"
+
+	"github.com/berth/berth/internal/faulttable"
 )
 
 // experiment is a script that returns what it has put at risk.
@@ -37,25 +40,19 @@ func Names() (names []string) {
 
 // concurrent lets six writes race each statement of a held one, and six more hit a new key.
 func concurrent(a *attempt) string {
-	raced := 0
-	for _, s := range a.writeStatements() {
-		if a.decided() {
-			break
-		}
-		if held := a.hold(s); held != nil {
-			a.startSixWrites(held.key)
-			a.sleep(raceTime)
-			a.deliver(held, lockTime)
-			a.readCopyAndStored(held.key)
-			raced++
-		}
-	}
+	r := &runner{attempt: a}
+	r.run(a.cellsOf(faulttable.Of(a.name)...))
+	r.noteUnreached()
 	_, loaded := a.ownedKey()
 	fresh := a.newKey()
-	a.startSixWrites(loaded)
-	a.startSixWrites(fresh)
-	a.readCopyAndStored(loaded, fresh)
-	return "6 writes at once hit a loaded key, a new one, and " + english.Plural(raced, "key", "") + " with a held write"
+	a.startSixWrites(loaded, a.cluster.instances...)
+	a.startSixWrites(fresh, a.cluster.instances...)
+	a.heal()
+	if a.workload.hasRead() {
+		a.read(loaded, fresh) // the owner's copies
+	}
+	a.readStored(loaded, fresh)
+	return "6 writes at once hit a loaded key, a new one, and " + english.Plural(len(r.reached), "key", "") + " with a held write"
 }
 
 // moveAndReturn lets keys leave, change and return. The first request at an owner may repair its old
@@ -77,28 +74,35 @@ func moveAndReturn(a *attempt) string {
 	return english.Plural(len(requests), "key", "") + " left an instance, changed, and came back"
 }
 
+// lostInKill is the fault of a write whose sender is killed.
+var lostInKill = &faulttable.Row{Phase: faulttable.Write, Fate: faulttable.Discarded}
+
 // kill kills an owner with all its processes, and discards each statement of a write, each for another key.
 func kill(a *attempt) string {
-	statements := a.writeStatements()
-	owner, keys := a.ownedKeys(len(statements) + 1)
-	held := a.holdAll(owner, keys, statements)
-	if len(held) == 0 && len(statements) > 0 {
+	var cells []cell
+	for _, s := range a.statementsOf(faulttable.Write) {
+		cells = append(cells, cell{Row: lostInKill, statement: s, gate: noGate})
+	}
+	owner, trials := a.prepareTrials(cells)
+	last := a.keyOf(owner)
+	held := a.holdAll(owner, trials)
+	if len(held) == 0 && len(trials) > 0 {
 		// The last statement may be one that only some writes have.
-		held = a.holdAll(owner, keys, statements[len(statements)-1:])
-		if len(held) == 0 {
+		if held = a.holdAll(owner, trials[len(trials)-1:]); len(held) == 0 {
 			a.fail(errNothingHeld)
 		}
 	}
-	for _, w := range held {
-		a.startRead(w.key, owner)
+	for _, t := range held {
+		a.startRead(t.key, owner)
 	}
 	a.sleep(raceTime)
 	// A service that saves at intervals has the least time for this write.
-	a.poll(raceTime, a.background(func() { a.send(a.workload.write, keys[len(keys)-1], owner) }))
+	a.poll(raceTime, a.background(func() { a.send(a.workload.write, last, owner) }))
 	a.fail(owner.kill())
-	for _, w := range held {
-		w.Discard()
+	for _, t := range held {
+		t.Discard()
 	}
+	keys := append(keysOf(trials), last)
 	a.noteAll(keys, "%s is killed, and what it has in flight is lost", owner.name)
 	a.awaitInstances()
 	a.read(keys...)
@@ -106,26 +110,40 @@ func kill(a *attempt) string {
 		english.Plural(len(keys), "key", ""), english.Plural(len(held), "write", ""))
 }
 
-// partition cuts an owner off from berth while its writes are held, and delivers them in each interleaving.
+// reset breaks a database connection in each statement that the service sends for a key.
+func reset(a *attempt) string {
+	r := &runner{attempt: a}
+	r.run(a.cellsOf(faulttable.Of(a.name)...))
+	if !slices.ContainsFunc(r.reached, func(t *trial) bool { return t.Phase == faulttable.Write }) {
+		a.fail(errNothingHeld)
+	}
+	r.noteUnreached()
+	return "connections broke: " + r.countReached(func(t *trial) string { return "in " + string(t.Phase) })
+}
+
+// partition cuts an owner off from berth while its statements are held.
 func partition(a *attempt) string {
-	t := &takeover{attempt: a, fault: "is cut off from berth", isolate: func(in *instance) { in.link.Cut() }}
-	t.runEachInterleaving()
-	return t.risk()
+	r := &runner{attempt: a, isolation: &isolation{text: "is cut off from berth", apply: func(in *instance) { in.link.Cut() }}}
+	r.runTakeovers()
+	r.noteUnreached()
+	return r.describeTakeovers()
 }
 
 // freeze is like partition, but stops the owner's process group. An agent's service keeps running.
 func freeze(a *attempt) string {
-	t := &takeover{attempt: a, fault: "is frozen", isolate: func(in *instance) { in.signal(syscall.SIGSTOP) }}
-	t.runEachInterleaving()
-	t.repeatPreempted()
-	t.repeatRaces()
-	return t.risk()
+	stop := func(in *instance) { in.signal(syscall.SIGSTOP) }
+	r := &runner{attempt: a, isolation: &isolation{text: "is frozen", apply: stop, races: &races{}}}
+	r.runTakeovers()
+	decided := r.repeatRaces()
+	r.noteUnreached()
+	return r.describeTakeovers() + "; " + decided
 }
 
 // deploy replaces an owner under load. It moves no key, so a service that saves only on SIGTERM passes.
 func deploy(a *attempt) string {
 	const writes, interval = 12, 30 * time.Millisecond
-	owner, keys := a.ownedKeys(len(a.cluster.instances))
+	owner := a.nextOwner()
+	keys := []*key{a.keyOf(owner), a.keyOf(owner), a.keyOf(owner)}
 	for i, k := range keys {
 		a.background(func() {
 			for range writes {

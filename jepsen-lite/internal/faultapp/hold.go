@@ -1,68 +1,144 @@
 package faultapp
 
 import (
+	"fmt"
 	"time"
 
+	"github.com/berth/berth/internal/faulttable"
 	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
 )
 
-// holdTriesMax limits the tries to hold a statement, before it is reported as not tested.
-const holdTriesMax = 3
+// trial is one execution of a cell, on its own key.
+type trial struct {
+	cell
+	key   *key
+	owner *instance
 
-// heldWrite is a write with a statement in a trap.
-type heldWrite struct {
+	// These are set once the statement is held.
 	*holdproxy.Trap
-	key       *key
-	owner     *instance
-	begin     holdproxy.Mark
+	heldAt    holdproxy.Mark
 	responded func() bool
-	response  *response // set once responded returns true
+	response  *response // set once responded returns true; empty if the phase has no request
+
+	played
 }
 
-// tryHold starts a write, and waits until a statement is held. It returns nil if none came. It sends the
-// write directly to the owner, because a forwarding instance would respond 502 and hide a late acknowledgement.
-func (a *attempt) tryHold(k *key, owner *instance, s statement, wait time.Duration) *heldWrite {
-	w := &heldWrite{key: k, owner: owner, begin: k.watch.Mark()}
+// prepareTrials returns a trial for each cell, all for the next owner in turn. Each key is just before
+// its cell's phase.
+func (a *attempt) prepareTrials(cells []cell) (owner *instance, trials []*trial) {
+	owner = a.nextOwner()
+	var own, foreign []*trial
+	for _, c := range cells {
+		t := &trial{cell: c, owner: owner}
+		trials = append(trials, t)
+		if c.Phase == faulttable.Load {
+			foreign = append(foreign, t)
+		} else {
+			own = append(own, t)
+		}
+	}
+	a.createKeys(owner, own)
+	a.createKeys(owner.next, foreign)
+	return owner, trials
+}
+
+func (a *attempt) createKeys(at *instance, trials []*trial) {
+	if len(trials) == 0 {
+		return
+	}
+	a.placeOnlyAt(at, func() {
+		for _, t := range trials {
+			if t.key = a.newKey(); !t.createsKey() {
+				a.writeAsOwner(t.key, at)
+			}
+		}
+	})
+	a.awaitQuiet(trials[len(trials)-1].key)
+}
+
+func (c cell) createsKey() bool {
+	return c.Phase == faulttable.FirstWrite || c.Phase == faulttable.FirstLoad
+}
+
+// isInWrite reports whether the owner sends the cell's statement while it handles a write.
+func (a *attempt) isInWrite(c cell) bool {
+	switch c.Phase {
+	case faulttable.Load, faulttable.FirstLoad:
+		return a.survey().loadsInRequest
+	case faulttable.Read, faulttable.Deactivation:
+		return false
+	}
+	return true
+}
+
+// cause makes the owner send the statements of a trial's phase. Requests go directly to the owner, because
+// a forwarding instance would respond 502 and hide a late acknowledgement.
+func (a *attempt) cause(t *trial, inWrite bool) *response {
+	switch t.Phase {
+	case faulttable.Read:
+		return a.send(a.workload.read, t.key, t.owner)
+	case faulttable.Deactivation:
+		a.requestMove(t.key, t.owner.next)
+	case faulttable.Load:
+		a.requestMove(t.key, t.owner)
+	case faulttable.FirstLoad:
+		if !inWrite {
+			// This write only waits for an owner. A frozen instance would forward it after the late
+			// statement, and the new owner's copy would repair the stored value.
+			return a.send(a.workload.write, t.key, t.owner.next)
+		}
+	}
+	if inWrite {
+		return a.send(a.workload.write, t.key, t.owner)
+	}
+	return &response{}
+}
+
+// tryHold starts a trial's phase, and reports whether its statement is held in time.
+func (a *attempt) tryHold(t *trial, wait time.Duration) (held bool) {
+	k, inWrite := t.key, a.isInWrite(t.cell)
+	of := string(t.Phase)
+	if t.Phase == faulttable.Write || t.Phase == faulttable.FirstWrite {
+		of = fmt.Sprint("write ", k.writes.Load()+1)
+	}
 	k.watch.Follow()
-	w.Trap, _ = k.watch.Trap(owner.itself, w.begin, s.at) // if it is too late, the trap stays empty
-	number := k.writes.Load() + 1
-	w.responded = a.background(func() { w.response = a.send(a.workload.write, k, owner) })
-	if !a.poll(wait, w.Caught) {
-		w.Release()
-		return nil
+	t.Trap, _ = k.watch.Trap(t.owner.itself, k.watch.Mark(), t.statement.at) // if it is too late, the trap stays empty
+	start := func() {
+		t.responded = a.background(func() { t.response = a.cause(t, inWrite) })
+		held = a.poll(wait, t.Caught)
 	}
-	a.note(k, "statement %d of write %d is held between %s and the database", s.number, number, owner.name)
-	return w
+	if t.createsKey() {
+		a.placeOnlyAt(t.owner, start)
+	} else {
+		start()
+	}
+	if !held {
+		t.Release()
+		return false
+	}
+	t.heldAt = k.watch.Mark()
+	a.note(k, "statement %d of %s is held between %s and the database", t.statement.number, of, t.owner.name)
+	return true
 }
 
-// hold holds a statement of a write to a new key. It returns nil if that stays untested.
-func (a *attempt) hold(s statement) *heldWrite {
-	for range holdTriesMax {
-		owner, k := a.ownedKey()
-		if w := a.tryHold(k, owner, s, reactionTime); w != nil {
-			return w
-		}
+// holdAll holds the statements of the trials, or as many as the service's pool of connections and its
+// locks allow. It takes one at a time, because the proxy can follow only one key.
+func (a *attempt) holdAll(owner *instance, trials []*trial) (held []*trial) {
+	var spare *key
+	if len(trials) > 1 {
+		spare = a.keyOf(owner)
 	}
-	a.heal()
-	a.noteMissing(s, "a write")
-	return nil
-}
-
-// holdAll holds each statement in the write of another key, or as many as the service's pool of
-// connections and its locks allow.
-func (a *attempt) holdAll(owner *instance, keys []*key, statements []statement) (held []*heldWrite) {
 	wait := reactionTime
-	for i, s := range statements {
-		// This write needs a new connection, whose settings would take the place of a statement at the start.
-		if i > 0 && s.at.Named == 0 && !a.warmUp(keys[i], owner) {
+	for i, t := range trials {
+		// This trial needs a new connection, whose settings would take the place of a statement at the start.
+		if i > 0 && t.statement.at.Named == 0 && !a.warmUp(spare, owner) {
 			break
 		}
-		w := a.tryHold(keys[i], owner, s, wait)
-		if w == nil {
+		if !a.tryHold(t, wait) {
 			break
 		}
-		held = append(held, w)
-		wait = raceTime // the service's timeout for the first write is now running
+		held = append(held, t)
+		wait = raceTime // the service's timeout for the first statement is now running
 	}
 	return held
 }
@@ -77,9 +153,16 @@ func (a *attempt) warmUp(k *key, owner *instance) bool {
 
 // deliver sends a held statement to the database, and waits for the response and for the sender's next
 // statements. The statement may have to wait for a lock, so no response is no failure.
-func (a *attempt) deliver(w *heldWrite, wait time.Duration) {
-	a.note(w.key, "the held statement reaches the database")
-	w.Release()
-	a.poll(wait, func() bool { return w.Answered() || w.DatabaseLeft() })
-	a.awaitQuiet(w.key)
+func (a *attempt) deliver(t *trial, wait time.Duration) {
+	a.note(t.key, "the held statement reaches the database")
+	t.Release()
+	a.poll(wait, func() bool { return t.Answered() || t.DatabaseLeft() })
+	a.awaitQuiet(t.key)
+}
+
+func keysOf(trials []*trial) (keys []*key) {
+	for _, t := range trials {
+		keys = append(keys, t.key)
+	}
+	return keys
 }

@@ -55,6 +55,9 @@ func (p *process) lastOutput() string {
 // upstreamPattern finds the service's address in the command of an agent, which may be a shell script.
 var upstreamPattern = regexp.MustCompile(`(?:--upstream[= ]|BERTH_UPSTREAM=)["']?([^\s"']+)`)
 
+// isAgent reports whether the command shows that the instance is an agent.
+func (in *instance) isAgent() bool { return upstreamPattern.MatchString(strings.Join(in.args, " ")) }
+
 // explainNotReady says what the instance waits for.
 func (in *instance) explainNotReady() string {
 	if m := upstreamPattern.FindStringSubmatch(strings.Join(in.args, " ")); m != nil {

@@ -2,12 +2,16 @@ package faultapp
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
+	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,6 +29,7 @@ type key struct {
 	headers []header
 	watch   *holdproxy.Watch
 	writes  atomic.Int32
+	written atomic.Bool // a write was acknowledged
 
 	mu       sync.Mutex
 	requests []appcheck.Request
@@ -64,12 +69,27 @@ func (k *key) writesIn(body string) (seen []int) {
 // isShort reports whether the key's name, such as 7, may be part of any statement by chance.
 func (k *key) isShort() bool { return len(k.name) < prefixLetters }
 
+// isNumber reports whether a driver may send the key in a form that words lacks, as a NUMERIC or a double.
+func (k *key) isNumber() bool { return strings.Trim(k.name, "0123456789") == "" }
+
 // words returns the texts that show that a statement belongs to the key.
 func (k *key) words() []string {
 	if k.isShort() {
 		return []string{k.prefix}
 	}
 	words := []string{k.prefix, k.name}
+	if escaped := url.QueryEscape(k.name); escaped != k.name {
+		words = append(words, escaped) // as in the header Berth-Identity
+	}
+	// PostgreSQL's binary integers are big-endian, and those of MySQL and MongoDB little-endian.
+	if n, err := strconv.ParseUint(k.name, 10, 64); err == nil {
+		size := 8
+		if n <= math.MaxUint32 {
+			size = 4 // these bytes are also part of the longer form
+		}
+		big, little := binary.BigEndian.AppendUint64(nil, n), binary.LittleEndian.AppendUint64(nil, n)
+		words = append(words, string(big[8-size:]), string(little[:size]))
+	}
 	// A driver may send a UUID or another hexadecimal ID without dashes, in the other case, or as bytes.
 	digits := strings.ReplaceAll(k.name, "-", "")
 	if raw, err := hex.DecodeString(digits); err == nil && len(raw) >= prefixLetters {

@@ -66,9 +66,15 @@ func (a *attempt) send(t *template, k *key, via *instance) *response {
 		err = wrapped.Err // the URL may have a token
 	}
 	r.usable = r.Acknowledged()
+	if r.usable {
+		k.written.Store(true)
+	}
 	if t == a.workload.read {
-		r.Observed = err == nil && a.observe(r, k)
-		r.usable = r.Observed
+		r.usable = err == nil && a.observe(r, k)
+		// The control has not proved that a response can show more values than these.
+		mayBeOnePage := len(r.Seen) > controlWrites && a.name != appcheck.Control
+		mayNotExist := k.writes.Load() == 0
+		r.Observed = r.usable && !mayBeOnePage && !mayNotExist
 	}
 	if err != nil {
 		r.Detail = a.excerpt(err.Error())
@@ -123,13 +129,17 @@ func (r *run) excerpt(text string) string {
 
 // retry repeats a request until its response is usable. Each write has a new value.
 func (a *attempt) retry(t *template, k *key, via *instance) error {
+	return a.retryUntil(a.failed, t, k, via)
+}
+
+func (a *attempt) retryUntil(stopped func() bool, t *template, k *key, via *instance) error {
 	deadline := time.Now().Add(a.stepTimeout())
 	for backoff := 100 * time.Millisecond; ; backoff = min(2*backoff, 2*time.Second) {
 		r := a.send(t, k, via)
 		if r.usable {
 			return nil
 		}
-		if a.failed() || !via.running() || time.Now().After(deadline) {
+		if a.failed() || stopped() || !via.running() || time.Now().After(deadline) {
 			return fmt.Errorf("%w: %s", errUnavailable, appcheck.Describe(&r.Request))
 		}
 		a.sleep(backoff)

@@ -43,10 +43,10 @@ type run struct {
 	recorder *history.Recorder
 	cluster  cluster
 
-	writeTrace    trace          // empty if the proxy sees no statement
-	takeoverTrace *takeoverTrace // nil before the survey
-	turns         int            // how many owners have been chosen
-	preparedKeys  map[string]bool
+	writeTrace   trace // empty if the proxy sees no statement
+	life         *life // nil before the survey
+	turns        int   // how many owners have been chosen
+	preparedKeys map[string]bool
 }
 
 // Run tests a service, and stops at the first violation. It returns a [*SetupError] if c is invalid, or
@@ -203,7 +203,7 @@ func (r *run) report(name string, o outcome) {
 		end.Missed = errorText(o.missed)
 		r.logf(name, "inconclusive: %s", end.Missed)
 	default:
-		end.Risk = fmt.Sprintf("%.*s", textRunesMax, o.risk)
+		end.Risk = o.risk
 		r.logf(name, "ok: %s", end.Risk)
 	}
 	r.recorder.Record(history.Event{Experiment: end})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -22,9 +23,17 @@ func (a *attempt) write(k *key, via *instance) { a.fail(a.retry(a.workload.write
 // read reads each key through each instance.
 func (a *attempt) read(keys ...*key) {
 	for _, k := range keys {
+		a.ensureWritten(k)
 		for _, via := range a.cluster.instances {
 			a.fail(a.retry(a.workload.read, k, via))
 		}
+	}
+}
+
+// ensureWritten writes a key that may not exist, because its read could have any response.
+func (a *attempt) ensureWritten(k *key) {
+	if !k.written.Load() {
+		a.write(k, a.cluster.instances[0])
 	}
 }
 
@@ -46,52 +55,83 @@ func (a *attempt) startRead(k *key, via *instance) (finished func() bool) {
 	})
 }
 
-func (a *attempt) startSixWrites(k *key) {
-	a.note(k, "6 writes start at once")
-	for i := range 6 {
-		a.background(func() { a.write(k, a.cluster.instances[i%len(a.cluster.instances)]) })
+// writer writes a key in the background, and retries each write until it is acknowledged.
+type writer struct {
+	missing atomic.Int32
+	stopped atomic.Bool
+}
+
+func (w *writer) acknowledged() bool { return w.missing.Load() == 0 }
+
+// stop ends the retries.
+func (w *writer) stop() { w.stopped.Store(true) }
+
+// startWrites starts a sequence of n writes through each of the instances.
+func (a *attempt) startWrites(k *key, n int, vias ...*instance) *writer {
+	w := &writer{}
+	w.missing.Store(int32(n * len(vias)))
+	for _, via := range vias {
+		a.background(func() {
+			for i := 0; i < n && a.retryUntil(w.stopped.Load, a.workload.write, k, via) == nil; i++ {
+				w.missing.Add(-1)
+			}
+		})
 	}
+	return w
 }
 
-// startTwoWrites writes twice in the background. After only one write, a counter would have the same
-// value as in the held statement, which could then do no visible harm.
-func (a *attempt) startTwoWrites(k *key, via *instance) (acknowledged func() bool) {
-	var count atomic.Int32
-	a.background(func() {
-		for count.Load() < 2 && a.retry(a.workload.write, k, via) == nil {
-			count.Add(1)
-		}
-	})
-	return func() bool { return count.Load() == 2 }
+// startSixWrites spreads six concurrent writes over two or three instances.
+func (a *attempt) startSixWrites(k *key, vias ...*instance) *writer {
+	a.note(k, "6 writes start at once")
+	return a.startWrites(k, 1, slices.Repeat(vias, 6/len(vias))...)
 }
 
-// ownedKeys returns the next instance in turn, and n new keys that it owns and has written.
-func (a *attempt) ownedKeys(n int) (owner *instance, keys []*key) {
-	owner = a.cluster.instances[a.turns%len(a.cluster.instances)]
+// startTwoWrites writes twice in a row. After only one write, a counter would have the same value as in
+// the held statement, which could then do no visible harm.
+func (a *attempt) startTwoWrites(k *key, via *instance) *writer { return a.startWrites(k, 2, via) }
+
+// nextOwner returns the next instance in turn, when all instances are ready.
+func (a *attempt) nextOwner() *instance {
+	owner := a.cluster.instances[a.turns%len(a.cluster.instances)]
 	a.turns++
 	a.awaitInstances()
-	// A move would choose the owner too, but a service that saves only on SIGTERM must pass deploy.
+	return owner
+}
+
+// placeOnlyAt makes owner get the keys that the steps place. A move would choose the owner too, but a
+// service that saves only on SIGTERM must pass deploy.
+func (a *attempt) placeOnlyAt(owner *instance, steps func()) {
 	a.fail(a.cluster.cordonOthers(a.ctx, owner, true))
-	for range n {
-		k := a.newKey()
-		a.write(k, owner)
-		if a.ownerOf(k) != owner {
-			a.fail(errKeyLeft)
-		}
-		a.note(k, "%s owns the key", owner.name)
-		keys = append(keys, k)
-	}
+	steps()
 	// The cordons must end even if the attempt has failed.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(a.ctx), reactionTime)
 	defer cancel()
 	a.fail(a.cluster.cordonOthers(ctx, owner, false))
-	a.awaitQuiet(keys[n-1])
-	return owner, keys
 }
 
+// writeAsOwner makes the first write of a key, within placeOnlyAt.
+func (a *attempt) writeAsOwner(k *key, owner *instance) {
+	a.write(k, owner)
+	if a.ownerOf(k) != owner {
+		a.fail(errKeyLeft)
+	}
+	a.note(k, "%s owns the key", owner.name)
+}
+
+// keyOf returns a new key that an instance owns and has written.
+func (a *attempt) keyOf(owner *instance) (k *key) {
+	a.placeOnlyAt(owner, func() {
+		k = a.newKey()
+		a.writeAsOwner(k, owner)
+	})
+	a.awaitQuiet(k)
+	return k
+}
+
+// ownedKey returns the next instance in turn, and a key of it.
 func (a *attempt) ownedKey() (*instance, *key) {
-	owner, keys := a.ownedKeys(1)
-	return owner, keys[0]
+	owner := a.nextOwner()
+	return owner, a.keyOf(owner)
 }
 
 // ownerOf returns nil if the key has no settled placement.
@@ -121,6 +161,7 @@ func (a *attempt) requestMove(k *key, to *instance) {
 func (a *attempt) move(k *key, to *instance) {
 	a.await("a move to "+to.name, a.stepTimeout(), func() bool {
 		if a.ownerOf(k) == nil {
+			a.ensureWritten(k)
 			a.fail(a.retry(a.workload.read, k, to)) // places the key
 		}
 		a.requestMove(k, to)
@@ -152,15 +193,6 @@ func (a *attempt) readStored(keys ...*key) {
 		}
 	}
 	a.read(keys...)
-}
-
-// readCopyAndStored reads each key at its owner, and then from the database.
-func (a *attempt) readCopyAndStored(keys ...*key) {
-	a.heal()
-	if a.workload.hasRead() {
-		a.read(keys...)
-	}
-	a.readStored(keys...)
 }
 
 // awaitQuiet waits for the statements that a service sends in the background.

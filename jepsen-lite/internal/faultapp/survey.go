@@ -3,12 +3,14 @@ package faultapp
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
+	"github.com/berth/berth/internal/faulttable"
 	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
 )
 
-// statementsMax limits the statements of a write, and those of a load, that get their own experiment.
+// statementsMax limits the statements of a phase that get their own experiment.
 const statementsMax = 8
 
 // trace has the positions of the statements that an instance has sent for a key.
@@ -64,7 +66,7 @@ func (a *attempt) surveyWrite() trace {
 			traces = append(traces, a.traceOf(k, owner, func() { a.write(k, owner) }))
 		}
 		// If the database never sees a key, then it stores something else, such as sessions.
-		stored = stored || k.isShort() || trace(k.watch.Trace(anyInstance, 0)).named() > 0
+		stored = stored || k.isShort() || k.isNumber() || trace(k.watch.Trace(anyInstance, 0)).named() > 0
 	}
 	if !stored {
 		return nil
@@ -72,14 +74,14 @@ func (a *attempt) surveyWrite() trace {
 	return usualTrace(traces)
 }
 
-// takeoverTrace has a new owner's statements: those of its load, and then those of its first write.
-type takeoverTrace struct {
+// ownerTrace has a new owner's statements: those of its load, and then those of its first write.
+type ownerTrace struct {
 	all  trace
 	load int // how many of them load the key
 }
 
 // splitLoad finds the end of the load, given the statements of any later write.
-func splitLoad(all, write trace) *takeoverTrace {
+func splitLoad(all, write trace) ownerTrace {
 	namedInLoad := all.named() - write.named()
 	load := len(all) - len(write)
 	// The write's first statement with the key is a better landmark, because stray queries may follow it.
@@ -90,75 +92,126 @@ func splitLoad(all, write trace) *takeoverTrace {
 	}
 	// Either is too small if each request starts with a statement of its own, such as SET.
 	lastNamed := slices.Index(all, holdproxy.Position{Named: namedInLoad})
-	return &takeoverTrace{all, max(load, lastNamed+1)}
+	return ownerTrace{all, max(load, lastNamed+1)}
 }
 
-// surveyTakeover moves a key around, once in a run. The control cannot do that: it must not move a key.
-func (a *attempt) surveyTakeover() *takeoverTrace {
-	if a.takeoverTrace != nil {
-		return a.takeoverTrace
+// life has the statements that a service sends in the life of a key.
+type life struct {
+	// traces has each phase but a later write, which the control has surveyed.
+	traces             map[faulttable.Phase]trace
+	creation, takeover ownerTrace
+	// loadsInRequest indicates that a new owner loads a key in its first request, and not before.
+	loadsInRequest bool
+	// lacksFirstLoad indicates that only a key which has moved was seen to load.
+	lacksFirstLoad bool
+}
+
+// survey creates, reads and moves some keys, once in a run. The control cannot do that: it must not move a key.
+func (a *attempt) survey() *life {
+	if a.life != nil {
+		return a.life
 	}
-	var traces []trace
-	owner, k := a.ownedKey()
+	var creations, firstReads, reads, deactivations, activations, takeovers []trace
 	for range a.cluster.instances {
-		owner = owner.next
-		traces = append(traces, a.traceOf(k, owner, func() {
-			a.move(k, owner)
-			a.write(k, owner) // a service may load at the first request
+		var k *key
+		owner := a.nextOwner()
+		a.placeOnlyAt(owner, func() {
+			k = a.newKey()
+			creations = append(creations, a.traceOf(k, owner, func() { a.writeAsOwner(k, owner) }))
+			if a.workload.hasRead() {
+				unwritten := a.newKey()
+				firstReads = append(firstReads, a.traceOf(unwritten, owner, func() { a.send(a.workload.read, unwritten, owner) }))
+			}
+		})
+		if a.workload.hasRead() {
+			reads = append(reads, a.traceOf(k, owner, func() { a.send(a.workload.read, k, owner) }))
+		}
+		begin := k.watch.Mark()
+		takeovers = append(takeovers, a.traceOf(k, owner.next, func() {
+			a.move(k, owner.next)
+			deactivations = append(deactivations, k.watch.Trace(owner.itself, begin))
+			activations = append(activations, k.watch.Trace(owner.next.itself, begin))
+			a.write(k, owner.next)
 		}))
 	}
-	result := splitLoad(usualTrace(traces), a.writeTrace)
-	if !a.failed() {
-		a.takeoverTrace = result
+	firstLoadMax := math.MaxInt
+	if first := usualTrace(firstReads); len(first) > 0 {
+		firstLoadMax = len(first) - len(usualTrace(reads))
 	}
-	return result
+	l := newLife(usualTrace(creations), usualTrace(takeovers), a.writeTrace, firstLoadMax)
+	l.traces[faulttable.Read], l.traces[faulttable.Deactivation] = usualTrace(reads), usualTrace(deactivations)
+	l.loadsInRequest = len(usualTrace(activations)) == 0
+	if !a.failed() {
+		a.life = l
+	}
+	return l
 }
 
-// statement is a statement of a write or a load.
+// newLife splits the traces into phases. A first write may have more statements than a later one, such as
+// an INSERT, so a new key's load is limited to what its first read has sent.
+func newLife(creation, takeover, write trace, firstLoadMax int) *life {
+	l := &life{creation: splitLoad(creation, write), takeover: splitLoad(takeover, write)}
+	l.lacksFirstLoad = l.takeover.load > 0 && l.creation.load == 0
+	l.creation.load = max(0, min(l.creation.load, firstLoadMax, len(creation)-1))
+	l.traces = map[faulttable.Phase]trace{
+		faulttable.Load:       takeover[:l.takeover.load],
+		faulttable.FirstLoad:  creation[:l.creation.load],
+		faulttable.FirstWrite: creation[l.creation.load:],
+	}
+	return l
+}
+
+// statement is a statement of a phase.
 type statement struct {
 	number int // starts at 1
 	at     holdproxy.Position
 }
 
-// choose returns the statements that get their own experiment. The last one may be the COMMIT.
-func (a *attempt) choose(t trace, of string) (chosen []statement) {
+// choose returns the statements that get their own cells. The last one may be the COMMIT.
+func (a *attempt) choose(t trace, of faulttable.Phase) (chosen []statement) {
 	for i, at := range t {
 		if number := i + 1; number < statementsMax || number == len(t) {
 			chosen = append(chosen, statement{number, at})
 		}
 	}
 	if len(t) > statementsMax {
-		a.noteUntested(fmt.Sprintf("statements %d to %d of %s: use a route with at most %d statements",
-			statementsMax, len(t)-1, of, statementsMax))
+		skipped := fmt.Sprintf("statements %d to %d", statementsMax, len(t)-1)
+		if len(t) == statementsMax+1 {
+			skipped = fmt.Sprint("statement ", statementsMax)
+		}
+		a.noteUntested(fmt.Sprintf("%s of %s, which has over %d: if each request sends SET statements to a new connection, "+
+			"keep connections open, as with Django's CONN_MAX_AGE; or use a simpler route", skipped, of, statementsMax))
 	}
 	return chosen
 }
 
-// writeStatements returns the statements of a write, the last one first. Writes that are held together
+// statementsOf returns the statements of a phase, the last one first. Statements that are held together
 // must start in that order, because a write that is held late has locks for which the others may wait.
-func (a *attempt) writeStatements() []statement {
-	if len(a.writeTrace) == 0 {
-		a.noteUntested("a write in flight: " + a.explainNoStatements())
+func (a *attempt) statementsOf(phase faulttable.Phase) []statement {
+	t := a.writeTrace
+	if phase != faulttable.Write {
+		t = a.survey().traces[phase]
 	}
-	chosen := a.choose(a.writeTrace, "a write")
+	switch {
+	case len(t) > 0:
+	case phase == faulttable.Write:
+		a.noteUntested("a write in flight: " + a.explainNoStatements())
+	case phase == faulttable.FirstWrite:
+		a.noteUntested("a key's first write, which sent no statement: make it store the key through {database}")
+	case phase == faulttable.Load:
+		a.noteNoLoad()
+	case phase == faulttable.FirstLoad && a.survey().lacksFirstLoad:
+		a.noteUntested("a new key's load, because a first write sent no more statements than any write does: " +
+			"if the service can create a key in --write, do not create it in --prepare")
+	}
+	chosen := a.choose(t, phase)
 	slices.Reverse(chosen)
 	return chosen
 }
 
-// loadStatements returns the statements with which a new owner loads a key.
-func (a *attempt) loadStatements() []statement {
-	t := a.surveyTakeover()
-	if t.load == 0 {
-		a.noteUntested("a load, because a new owner sent no more statements than any write does: " +
-			"if the service keeps keys in memory, make it load them through {database}, without TLS")
-	}
-	return a.choose(t.all[:t.load], "a load")
-}
-
-// noteMissing records that a statement of the survey did not come when it was to be held.
-func (a *attempt) noteMissing(s statement, of string) {
-	a.noteUntested(fmt.Sprintf("statement %d of %s, which could not be held: "+
-		"make each request send the same statements, and turn off background jobs", s.number, of))
+func (a *attempt) noteNoLoad() {
+	a.noteUntested("a load, because a new owner sent no more statements than any write does: " +
+		"if the service keeps keys in memory, make it load them through {database}, without TLS")
 }
 
 var errNothingHeld = errors.New("a write did not send the statement that was to be held")
@@ -172,6 +225,9 @@ func (r *run) explainNoStatements() string {
 		return "the service bypasses the proxy: make it connect to {database}"
 	case r.cluster.database.Encrypted():
 		return "the service uses TLS to the database: turn that off for the test, as with sslmode=disable"
+	case r.cluster.database.MongoDB():
+		return "the driver of a MongoDB replica set finds its real address, and leaves the proxy: " +
+			"add directConnection=true to the URL, and turn off compression"
 	}
 	return "a write sends no statement, or the database never sees the key or a value: " +
 		"store each write before you acknowledge it, and turn off compression"

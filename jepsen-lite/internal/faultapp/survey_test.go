@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/berth/berth/internal/faulttable"
 	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
 )
 
@@ -60,11 +61,67 @@ func TestSplitLoad(t *testing.T) {
 
 func TestChoose_ReportsTheStatementsBeyondItsLimit(t *testing.T) {
 	var a attempt
-	chosen := a.choose(parseTrace("kkkkkkkkk."), "a write")
+	chosen := a.choose(parseTrace("kkkkkkkkk."), faulttable.Write)
 	if len(chosen) != statementsMax || chosen[statementsMax-1].number != 10 {
 		t.Errorf("got %v, want %d statements, including the last", chosen, statementsMax)
 	}
 	if len(a.untested) != 1 || !strings.HasPrefix(a.untested[0], "statements 8 to 9 of a write") {
 		t.Errorf("not tested: %q, want statements 8 to 9", a.untested)
+	}
+}
+
+func TestNewLife_SplitsAKeysFirstRequest(t *testing.T) {
+	for _, x := range []struct {
+		creation, write        string
+		firstLoadMax, wantLoad int
+	}{
+		{"kkk", "k", 2, 2},
+		{"kkk", "k", 1, 1}, // only the write inserts the row
+		{"kk", "kkk", 9, 0},
+		{"", "k", 9, 0},
+	} {
+		l := newLife(parseTrace(x.creation), nil, parseTrace(x.write), x.firstLoadMax)
+		load, write := len(l.traces[faulttable.FirstLoad]), len(l.traces[faulttable.FirstWrite])
+		if load != x.wantLoad || load+write != len(x.creation) {
+			t.Errorf("%+v: got a load of %d and a write of %d statements", x, load, write)
+		}
+	}
+}
+
+func TestNoteUnreached_NamesEachCell(t *testing.T) {
+	r := &runner{attempt: &attempt{}}
+	row := faulttable.Of("partition")[0]
+	for _, c := range []cell{
+		{Row: row, statement: statement{number: 2}, gate: noGate},
+		{Row: row, statement: statement{number: 1}, gate: gate{after: 2}},
+	} {
+		r.unreached = append(r.unreached, unreached{c, missAborted})
+	}
+	r.noteUnreached()
+	want := "a statement of a write is late during a takeover (statement 1 before the new owner's statement 3, 2), " + string(missAborted)
+	if !slices.Equal(r.untested, []string{want}) {
+		t.Errorf("got %q, want %q", r.untested, want)
+	}
+}
+
+func TestWords_HaveTheFormsThatDriversSend(t *testing.T) {
+	for name, want := range map[string]string{
+		"1234567890123456789":                  "\x11\x22\x10\xf4\x7d\xe9\x81\x15", // a bigint of PostgreSQL
+		"305419896":                            "\x78\x56\x34\x12",                 // an int of MySQL
+		"user@example.com":                     "user%40example.com",
+		"00112233-4455-6677-8899-aabbccddeeff": "00112233445566778899AABBCCDDEEFF",
+	} {
+		if got := (&key{name: name}).words(); !slices.Contains(got, want) {
+			t.Errorf("the words of %s are %q, want %q among them", name, got, want)
+		}
+	}
+}
+
+func TestExplainPartialRead(t *testing.T) {
+	if got := explainPartialRead([]int{21}); !strings.Contains(got, "overwrites") {
+		t.Errorf("only the newest value: got %q, want a hint about overwriting", got)
+	}
+	if got := explainPartialRead([]int{20, 21}); !strings.Contains(got, "page size") {
+		t.Errorf("the newest values: got %q, want a hint about pages", got)
 	}
 }

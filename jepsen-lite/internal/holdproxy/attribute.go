@@ -19,8 +19,9 @@ var commitPattern = regexp.MustCompile(`(?i)\bcommit;?(\x00|$)|\nexec\r\n$`)
 func (d *Database) attribute(s *statement) {
 	c := s.conn
 	var watches []*Watch
+	forms := formsOf(s.data)
 	for _, w := range d.watches {
-		if w.isNamedBy(s.data) {
+		if slices.ContainsFunc(forms, w.isNamedBy) {
 			watches = append(watches, w)
 		}
 	}
@@ -38,8 +39,9 @@ func (d *Database) attribute(s *statement) {
 		return
 	case !d.learned:
 		d.learnBackground(text)
-	case len(c.watches) > 0 && commitPattern.Match(s.data):
+	case len(c.watches) > 0 && (c.inTransaction.Load() || commitPattern.Match(s.data)):
 		// Background transactions end with the same bytes, so only the connection tells them apart.
+		// A prepared COMMIT has no text at all.
 		watches = c.watches
 	case d.followed != nil && !d.isBackground(text):
 		watches = []*Watch{d.followed}

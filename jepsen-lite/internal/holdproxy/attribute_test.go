@@ -23,6 +23,7 @@ func (d *Database) send(c *connection, statements ...string) {
 func TestAttribute(t *testing.T) {
 	poll := []string{"BEGIN", "SELECT * FROM jobs WHERE due < 1000", "COMMIT"}
 	laterPoll := []string{"BEGIN", "SELECT * FROM jobs WHERE due < 2345", "COMMIT"}
+	preparedCommit := postgres('B', "S_1") + postgres('E', "") + postgres('S', "")
 	for name, x := range map[string]struct {
 		send func(d *Database, a, b *connection)
 		want []Position
@@ -53,14 +54,25 @@ func TestAttribute(t *testing.T) {
 		"a background query with binary parameters": {func(d *Database, a, _ *connection) {
 			d.send(a, mysql(0, "\x191")+mysql(0, "\x16SELECT due"), mysql(0, "\x17later"))
 		}, nil},
+		"a prepared COMMIT that the background uses too": {func(d *Database, a, _ *connection) {
+			d.send(a, "UPDATE key")
+			a.inTransaction.Store(endsInTransaction([]byte(postgres('C', "UPDATE 1\x00") + postgres('Z', "T"))))
+			d.send(a, preparedCommit)
+			a.inTransaction.Store(endsInTransaction([]byte(postgres('Z', "I"))))
+			d.send(a, preparedCommit)
+		}, []Position{{1, 0}, {1, 1}}},
+		"a binary key that a driver has escaped": {func(d *Database, a, _ *connection) {
+			d.send(a, `SELECT '\'\0\n\\'`, "SELECT '''\x00\n\\\\'")
+		}, []Position{{1, 0}, {2, 0}}},
 		"TLS": {func(d *Database, a, _ *connection) { d.send(a, "\x16\x03hello", "noise") }, nil},
 	} {
 		var d Database
 		d.send(&connection{}, poll...)
+		d.send(&connection{}, preparedCommit)
 		d.send(&connection{}, mysql(0, "\x16SELECT due"), mysql(0, "\x17early"))
 		d.StopLearning()
 		d.Watch("other")
-		w := d.Watch("key")
+		w := d.Watch("key", "'\x00\n\\")
 		w.Follow()
 		x.send(&d, &connection{}, &connection{})
 		if got := w.Trace(anySender, 0); !slices.Equal(got, x.want) {
@@ -84,5 +96,15 @@ func TestTrap_CountsFromItsMark(t *testing.T) {
 	d.send(c, "COMMIT")
 	if !inTime || !trap.Caught() {
 		t.Errorf("in time: %t, caught: %t; want the COMMIT to be caught", inTime, trap.Caught())
+	}
+}
+
+func TestDatabase_RecognizesMongoDB(t *testing.T) {
+	hello := "\x15\x00\x00\x00" + "\x01\x00\x00\x00" + "\x00\x00\x00\x00" + "\xd4\x07\x00\x00" + "hello"
+	for first, want := range map[string]bool{hello: true, mysql(1, "a login to the database"): false} {
+		var d Database
+		if d.send(&connection{}, first); d.MongoDB() != want {
+			t.Errorf("after %q, MongoDB = %t, want %t", first, !want, want)
+		}
 	}
 }

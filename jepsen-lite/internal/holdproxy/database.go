@@ -23,7 +23,7 @@ var tlsHandshake = []byte{0x16, 0x03}
 
 // Database is a proxy with one address for each sender. The zero value is ready to use.
 type Database struct {
-	used, encrypted atomic.Bool
+	used, encrypted, mongoDB atomic.Bool
 
 	mu         sync.Mutex
 	watches    []*Watch
@@ -37,6 +37,9 @@ func (d *Database) Used() bool { return d.used.Load() }
 
 // Encrypted reports whether any sender seems to use TLS.
 func (d *Database) Encrypted() bool { return d.encrypted.Load() }
+
+// MongoDB reports whether any sender speaks the protocol of MongoDB.
+func (d *Database) MongoDB() bool { return d.mongoDB.Load() }
 
 // Watch starts to collect the statements of a key, which one of the words names.
 func (d *Database) Watch(words ...string) *Watch {
@@ -75,6 +78,9 @@ func (d *Database) inspect(sender string, c *connection, data []byte) *statement
 		c.encrypted = true
 		d.encrypted.Store(true)
 	}
+	if c.chunks == 1 && isMongoDB(data) {
+		d.mongoDB.Store(true)
+	}
 	s := &statement{data: bytes.Clone(data), conn: c, received: time.Now(), answered: make(chan struct{})}
 	s.sender = sender
 	d.mu.Lock()
@@ -98,6 +104,8 @@ type connection struct {
 	client, server net.Conn
 	clientClosed   atomic.Bool
 	serverClosed   chan struct{}
+	muted          atomic.Bool // the client gets no more responses
+	inTransaction  atomic.Bool // by PostgreSQL's last response
 
 	// Only the goroutine that reads from the client uses these.
 	chunks    int
@@ -136,13 +144,16 @@ func (c *connection) forwardStatements(ctx context.Context, queue <-chan *statem
 
 func (c *connection) forwardResponses() {
 	readChunks(c.server, func(data []byte) {
+		c.inTransaction.Store(endsInTransaction(data))
 		c.mu.Lock()
 		for _, answered := range c.unanswered {
 			close(answered)
 		}
 		c.unanswered = nil
 		c.mu.Unlock()
-		_, _ = c.client.Write(data) // the client may have died
+		if !c.muted.Load() {
+			_, _ = c.client.Write(data) // the client may have died
+		}
 	})
 	close(c.serverClosed)
 	_ = c.client.Close()

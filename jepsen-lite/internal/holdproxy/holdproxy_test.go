@@ -67,3 +67,16 @@ func TestTrap_Discard(t *testing.T) {
 		t.Errorf("the database read %q, %v; want only the end of the connection", got, err)
 	}
 }
+
+func TestTrap_MuteLosesOnlyTheResponse(t *testing.T) {
+	client, server, trap := holdSecond(t)
+	trap.Mute()
+	trap.Release()
+	wantRead(t, server, "set value")
+	must(io.WriteString(server, "ok"))
+	proctest.Await(t, "the response is not noticed", trap.Answered)
+	trap.Disconnect()
+	if got, _ := io.ReadAll(client); len(got) > 0 {
+		t.Errorf("the sender read %q, want only the end of the connection", got)
+	}
+}

@@ -76,3 +76,29 @@ func parseMySQLUpkeep(data []byte) (prepared []byte, ok bool) {
 	}
 	return prepared, len(data) == 0
 }
+
+// endsInTransaction reports whether data ends with PostgreSQL's ReadyForQuery inside a transaction.
+func endsInTransaction(data []byte) bool { return bytes.HasSuffix(data, []byte("Z\x00\x00\x00\x05T")) }
+
+// isMongoDB matches a message that has its length, two IDs, and the code OP_QUERY or OP_MSG.
+func isMongoDB(data []byte) bool {
+	if len(data) < 16 || int(binary.LittleEndian.Uint32(data)) != len(data) {
+		return false
+	}
+	const opQuery, opMsg = 2004, 2013
+	code := binary.LittleEndian.Uint32(data[12:])
+	return code == opQuery || code == opMsg
+}
+
+// unescaper undoes what MySQL's drivers do to a binary key in the text of a statement. Each driver
+// escapes other bytes, so the key has no single escaped form to search for.
+var unescaper = strings.NewReplacer(`\0`, "\x00", `\b`, "\b", `\t`, "\t", `\n`, "\n", `\r`, "\r", `\Z`, "\x1a",
+	`\\`, `\`, `\'`, `'`, `\"`, `"`, `''`, `'`)
+
+// formsOf returns a statement, and also its unescaped form if that differs.
+func formsOf(data []byte) [][]byte {
+	if plain := unescaper.Replace(string(data)); len(plain) < len(data) {
+		return [][]byte{data, []byte(plain)}
+	}
+	return [][]byte{data}
+}

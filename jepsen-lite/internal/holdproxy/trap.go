@@ -39,6 +39,13 @@ func (t *Trap) Disconnect() {
 	}
 }
 
+// Mute drops all further responses on the statement's connection. Call [Trap.Disconnect] afterwards.
+func (t *Trap) Mute() {
+	if s := t.held.Load(); s != nil {
+		s.conn.muted.Store(true)
+	}
+}
+
 // Answered reports whether the database has responded since the statement was sent.
 func (t *Trap) Answered() bool { return t.Caught() && isClosed(t.held.Load().answered) }
 

@@ -93,7 +93,7 @@ func testFailure(r *rig) {
 	r.wantText(p.Log(), "writes new keys to the database at "+r.postgres)
 	for _, text := range []string{p.Log(), r.Read("berth-faults/latest/report.html")} {
 		r.wantText(text, "was acknowledged at", "the held statement reaches the database", "usual cause",
-			"fencing.md#fencing-at-the-resource", "berth fault app --faults reset ")
+			"fencing.md#rules-for-your-own-store", "berth fault app --faults reset ")
 	}
 
 	// The command works as it is printed, because the header and the flag have the same mask.

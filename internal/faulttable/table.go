@@ -1,0 +1,142 @@
+// Package faulttable has the faults that berth fault app applies to each statement of a service.
+// Package faultapp runs them, and package appcheck takes its advice from them.
+//
+// The table omits the combinations that can do no harm of their own. A statement that is late while
+// nothing happens is only slow, and a read or a deactivation has no change that could be lost or doubled.
+package faulttable
+
+import "slices"
+
+// Phase is the part of a key's life in which the service sends a statement.
+type Phase string
+
+// The phases.
+const (
+	Write        Phase = "a write"
+	FirstWrite   Phase = "a key's first write"
+	Load         Phase = "a load"
+	FirstLoad    Phase = "a new key's load"
+	Read         Phase = "a read"
+	Deactivation Phase = "a deactivation"
+)
+
+// Fate is what happens to the statement.
+type Fate string
+
+// The fates. All but Late break the statement's connection.
+const (
+	Late         Fate = "is late"
+	LateBroken   Fate = "outlives its connection"
+	Discarded    Fate = "is discarded"
+	ResponseLost Fate = "loses its response"
+)
+
+// Meanwhile is what else happens to the key.
+type Meanwhile string
+
+// The requests that wait have reached the owner before the statement meets its fate. Those that
+// follow start after the connection has broken.
+const (
+	Nothing      Meanwhile = ""
+	WritesWait   Meanwhile = " while writes wait"
+	WritesFollow Meanwhile = " and writes follow"
+	ReadWaits    Meanwhile = " while a read waits"
+	Takeover     Meanwhile = " during a takeover"
+)
+
+// Row is a fault for each statement of a phase.
+type Row struct {
+	Phase     Phase
+	Fate      Fate
+	Meanwhile Meanwhile
+	// Experiment is the entry of --faults that runs the row.
+	Experiment string
+	// Advice is the usual cause of a write that is lost in this row.
+	Advice string
+}
+
+// String describes the fault. Histories have this text, so that their advice depends on it.
+func (r *Row) String() string {
+	return "a statement of " + string(r.Phase) + " " + string(r.Fate) + string(r.Meanwhile)
+}
+
+// Step returns the line that marks the row in the story of a key.
+func (r *Row) Step() string { return "the fault: " + r.String() }
+
+// IsOvertaken reports whether the statement, or a copy that is resent, may reach the database after
+// newer writes. It can then damage the stored value, and leave the owner's copy intact.
+func (r *Row) IsOvertaken() bool { return r.Meanwhile == Takeover || r.Fate == LateBroken }
+
+const (
+	checkBoth = "Check the epoch and a version in the statement that writes."
+	dropCopy  = "After a failed write, drop the copy and fail the request."
+
+	claimFirst = "The previous owner's write succeeds after the new owner has loaded, or its rejection is ignored. " +
+		"Store the epoch before or with each load, check it in the statement that writes, and fail the request if no row has changed."
+	resentUnchecked = "The previous owner or its driver resends a write without its check, as MULTI without WATCH. " + checkBoth
+	keepNoCopy      = "The service uses a copy although its load has failed or is still running. " +
+		"Let all requests wait for the load, and keep a copy only if it has succeeded."
+	loadSaves    = "A load saves the value that it has read, as an ORM's save() does. Let the claim change only the epoch."
+	createErases = "A load creates the key's row, and overwrites one that exists by then. Insert the row only if it is missing."
+	readSaves    = "A read saves its copy, as an ORM's save() does. Update only the columns that it changes. Or: " + checkBoth
+	hookSaves    = "A deactivation saves its copy without a check. " + checkBoth
+)
+
+// Rows has the faults in the order in which an experiment runs them. The simple ones are first,
+// because their violations have fewer possible causes.
+var Rows = []*Row{
+	{Write, Late, WritesWait, "concurrent", "Two requests for one key interleave, or a write is acknowledged before it is stored. " +
+		"Take one lock for each key around its loads and writes, and respond after the commit."},
+
+	{Write, Discarded, Nothing, "reset", "The service acknowledges or shows a write that has not committed. " +
+		"Change the copy and respond only after the commit. " + dropCopy},
+	{Write, ResponseLost, Nothing, "reset", "The service undoes a write that seemed to fail, but is stored. " + dropCopy},
+	{Write, Discarded, WritesWait, "reset", "A request that waits behind a failed write uses what that has left in memory. " +
+		"Look up the copy only after you have the lock, and load again if there is none."},
+	{Write, ResponseLost, WritesWait, "reset", "A write that seemed to fail is stored, and the next one starts from the old copy. " +
+		dropCopy + " A write that matches no row has failed too."},
+	{Write, LateBroken, WritesFollow, "reset", "A write that seemed to fail arrives late, and overwrites newer ones. " + checkBoth},
+	{Write, LateBroken, WritesWait, "reset", "A write that seemed to fail arrives late, and overwrites those that waited behind it. " +
+		"They keep their epoch even if the activation stops, so check a version too."},
+
+	{FirstWrite, Discarded, Nothing, "reset", "The service ignores an error while it creates a key. " + dropCopy},
+	{FirstWrite, Discarded, WritesFollow, "reset", "The service assumes that a key exists although its first write has failed. " + dropCopy},
+	{FirstWrite, ResponseLost, WritesFollow, "reset", "A key's first write seemed to fail, but has created the key. " + dropCopy},
+	{FirstWrite, LateBroken, WritesFollow, "reset", "A key's first write arrives late, and overwrites newer ones. " +
+		"Create the row in the claim, and check the epoch and a version in the first write too."},
+
+	{Load, Discarded, WritesFollow, "reset", keepNoCopy},
+	{Load, Discarded, ReadWaits, "reset", keepNoCopy},
+	{Load, ResponseLost, WritesFollow, "reset", "A claim that runs twice has another result. Accept an equal epoch, and return the value."},
+	{Load, LateBroken, WritesFollow, "reset", loadSaves},
+	{FirstLoad, Discarded, WritesFollow, "reset", keepNoCopy},
+	{FirstLoad, ResponseLost, WritesFollow, "reset", keepNoCopy},
+	{FirstLoad, LateBroken, WritesFollow, "reset", createErases},
+	{Read, LateBroken, WritesFollow, "reset", readSaves},
+	{Deactivation, LateBroken, WritesFollow, "reset", hookSaves},
+
+	// Each round of these waits for a lease to expire, so partition repeats only the first.
+	{Write, Late, Takeover, "partition", claimFirst},
+	{Write, Late, Takeover, "freeze", claimFirst},
+	{FirstWrite, Late, Takeover, "freeze", "The previous owner creates a key after the new owner has found it missing. " +
+		"Store the epoch in each load, also for a key that has no row yet, and check it in the first write."},
+	{Load, Late, Takeover, "freeze", loadSaves + " It must not lower it."},
+	{FirstLoad, Late, Takeover, "freeze", createErases},
+	{Read, Late, Takeover, "freeze", readSaves},
+	{Deactivation, Late, Takeover, "freeze", hookSaves},
+	{Write, Discarded, Takeover, "freeze", resentUnchecked},
+	{Write, ResponseLost, Takeover, "freeze", resentUnchecked},
+}
+
+// Of returns the rows of an experiment.
+func Of(experiment string) []*Row {
+	return slices.DeleteFunc(slices.Clone(Rows), func(r *Row) bool { return r.Experiment != experiment })
+}
+
+// ForStep returns the row that a step of a history marks, or nil.
+func ForStep(text string) *Row {
+	if i := slices.IndexFunc(Rows, func(r *Row) bool { return r.Step() == text }); i >= 0 {
+		return Rows[i]
+	}
+	return nil
+}
