@@ -155,7 +155,10 @@ type result struct {
 	Why         string
 	NotTested   []string `json:"notTested"`
 	Experiments []struct{ Name, Verdict, Detail string }
-	Violation   struct{ Experiment, Manual string }
+	Violation   struct {
+		Experiment, Manual string
+		Story              []struct{ Text string }
+	}
 }
 
 func (r *rig) run(args ...string) (got result) {

@@ -94,6 +94,7 @@ var services = []struct {
 	{"mariadb", mariadbNotes, "load-before-claim", "freeze"},
 	{"tally", tally, "no-fence", "reset"},
 	{"tally", tally, "no-order", "reset"},
+	{"tally", tally, "increment", "reset"},
 	{"tally", tally, "stale-cache", "move"},
 	{"tally", tally, "save-at-shutdown", "concurrent"},
 	{"tally", tally, "no-queue", "concurrent"},
@@ -103,7 +104,8 @@ func TestServices(t *testing.T) {
 	t.Parallel()
 	d := startDatabases(t)
 	long := longtest.Full()
-	sample := int(testseed.Get(t) % 6)
+	seed := testseed.Get(t)
+	sample := int(seed % 6)
 	for i, s := range services {
 		// That bug shows only in a race, so a run may miss it.
 		sampled := i%6 == sample && s.bug != "unstored-token"
@@ -118,6 +120,7 @@ func TestServices(t *testing.T) {
 				status, verdict := 8, "failed"
 				if s.bug == correct {
 					status, verdict = 0, "passed"
+					args = withSampleOfFaults(args, seed/6)
 				} else if !long {
 					args = withFlags(args, "--faults", s.foundBy)
 				}

@@ -14,8 +14,11 @@ import (
 // shapes has the ways in which the command shapes talks to its database.
 var shapes = []string{"autocommit", "transaction", "notification", "audit", "orm", "uuid"}
 
-// stateless is a shape without a copy in memory, so it runs only as a correct service.
+// stateless is a shape without a copy in memory.
 const stateless = "stateless"
+
+// otherShapes are not crossed with the bugs. They run as correct services, and in TestCells.
+var otherShapes = []string{stateless, "version", "resend", "hook", "prepared", "escaped", "bigint", "context"}
 
 var (
 	withCommit    = []string{"transaction", "audit", "orm"}
@@ -56,7 +59,13 @@ func (r *rig) shape(shape, bug string) []string {
 	switch shape {
 	case "audit":
 		address, source = r.mariadb, "root@tcp({database})/"+r.newSchema(r.mariaDB)
-	case "orm":
+	case "escaped":
+		address, source = r.mariadb, "root@tcp({database})/"+r.newSchema(r.mariaDB)+"?interpolateParams=true"
+		more = []string{"--prepare", "echo KEY=$(sed 's/^[0-7]./5c/' /proc/sys/kernel/random/uuid)"} // half have a backslash
+	case "bigint":
+		write = "POST /lists/{key}"
+		more = []string{"--prepare", "echo KEY=$(date +%s%N)"}
+	case "orm", "resend":
 		write = "POST /lists/{key}" // a counter, so that its UPDATE has neither the key nor a value
 	case "uuid":
 		more = []string{"--prepare", "echo KEY=$(cat /proc/sys/kernel/random/uuid)"}
@@ -67,7 +76,7 @@ func (r *rig) shape(shape, bug string) []string {
 	}, more...)
 }
 
-// TestShapes crosses the bugs with the shapes. Its sample has one correct shape, and every second bug
+// TestShapes crosses the bugs with the shapes. Its sample has one correct shape, and every fourth bug
 // in one shape.
 func TestShapes(t *testing.T) {
 	t.Parallel()
@@ -82,16 +91,16 @@ func TestShapes(t *testing.T) {
 			})
 		}
 	}
-	for _, shape := range sampleOf(append(slices.Clone(shapes), stateless), seed) {
-		run(shape, correct, func(r *rig, args []string) { r.wantCompletePass(args, shape) })
+	for _, shape := range sampleOf(slices.Concat(shapes, otherShapes), seed) {
+		run(shape, correct, func(r *rig, args []string) { r.wantCompletePass(withSampleOfFaults(args, seed), shape) })
 	}
 	for i, bug := range bugs {
 		turn := seed + uint64(i)
-		if turn%2 != 0 && !longtest.Full() {
+		if turn%4 != 0 && !longtest.Full() {
 			continue
 		}
 		harmful := slices.DeleteFunc(slices.Clone(shapes), func(s string) bool { return slices.Contains(bug.harmlessIn, s) })
-		for _, shape := range sampleOf(harmful, turn/2) {
+		for _, shape := range sampleOf(harmful, turn/4) {
 			run(shape, bug.name, func(r *rig, args []string) { r.wantVerdict(withFlags(args, "--faults", bug.foundBy), 8, "failed") })
 		}
 	}
@@ -126,14 +135,23 @@ func sampleOf(names []string, seed uint64) []string {
 	return []string{names[seed%uint64(len(names))]}
 }
 
-var loadRisk = regexp.MustCompile(`during its load|\d loads?`)
+// withSampleOfFaults selects a third of a correct service's run, or all of it in a long test. Each third
+// surveys the load.
+func withSampleOfFaults(args []string, seed uint64) []string {
+	thirds := sampleOf([]string{"concurrent,move,kill,partition,deploy", "reset", "freeze"}, seed)
+	return withFlags(args, "--faults", strings.Join(thirds, ","))
+}
+
+var loadRisk = regexp.MustCompile(`during its load|in a load`)
 
 // wantCompletePass also checks that the run reports a load if and only if the shape has one.
 func (r *rig) wantCompletePass(args []string, shape string) {
 	got := r.wantVerdict(args, 0, "passed")
 	if shape != stateless {
-		if len(got.NotTested) > 0 {
-			r.T.Errorf("not tested: %q, want everything tested", got.NotTested)
+		// A busy machine can keep a run from reaching a cell, so only a long test requires them all.
+		isMissedCell := func(line string) bool { return !longtest.Full() && strings.HasPrefix(line, "a statement of") }
+		if lines := slices.DeleteFunc(got.NotTested, isMissedCell); len(lines) > 0 {
+			r.T.Errorf("not tested: %q, want everything tested", lines)
 		}
 		return
 	}

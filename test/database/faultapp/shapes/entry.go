@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"log"
 	"strconv"
@@ -33,7 +34,7 @@ func (all *entries) get(key string) *entry {
 func (all *entries) saveAll() {
 	for _, e := range all.byKey {
 		if e.copy != nil {
-			log.Println("save:", e.save(*e.copy, func() {}))
+			log.Println("save:", e.overwrite(context.Background(), *e.copy, guard{fenced: true}))
 		}
 	}
 }
@@ -48,6 +49,7 @@ type entry struct {
 	copy        *row    // nil unless the key is loaded
 	cached      *string // the last read's result, if no write has followed
 	failedEpoch int64   // a write under this epoch has failed, and may still arrive
+	created     bool    // it has tried to create the row
 }
 
 func (e *entry) read(a *lookupclient.Activation) (items string, err error) {
@@ -59,8 +61,13 @@ func (e *entry) read(a *lookupclient.Activation) (items string, err error) {
 	if *bug == "stale-reads" && e.cached != nil {
 		return *e.cached, nil
 	}
-	if err := e.ensureLoaded(int64(a.Epoch)); err != nil {
+	if err := e.ensureLoaded(a); err != nil {
 		return "", err
+	}
+	if *bug == "read-saves" {
+		if err := e.overwrite(a.Context(), *e.copy, guard{}); err != nil {
+			return "", err
+		}
 	}
 	e.cached = new(e.copy.Items)
 	return e.copy.Items, nil
@@ -74,42 +81,72 @@ func (e *entry) add(a *lookupclient.Activation, item string) error {
 }
 
 func (e *entry) write(a *lookupclient.Activation, item string, acknowledge func()) error {
-	e.mu.Lock()
+	waited := !e.mu.TryLock()
+	if waited {
+		e.mu.Lock()
+	}
 	defer e.mu.Unlock()
-	epoch := int64(a.Epoch)
 	e.cached = nil
 	if *bug == "stale-in-writes" && e.copy != nil {
-		e.copy.Epoch = epoch
+		e.copy.Epoch = int64(a.Epoch)
 	}
-	if err := e.ensureLoaded(epoch); err != nil {
+	if *bug == "waiter-skips-load" && waited {
+		e.copy = cmp.Or(e.copy, &row{Epoch: int64(a.Epoch)})
+	} else if err := e.ensureLoaded(a); err != nil {
 		return err
 	}
-	next := *e.copy
-	next.Items = extend(next.Items, item)
+	repeats := *bug == "repeat-change" || (*bug == "repeat-first-change" && e.copy.Items == "")
+	err := e.change(a, item, acknowledge)
+	if err != nil && repeats && e.ensureLoaded(a) == nil {
+		return e.change(a, item, acknowledge)
+	}
+	return err
+}
 
-	var err error
+// change adds an item to the loaded copy, and stores it.
+func (e *entry) change(a *lookupclient.Activation, item string, acknowledge func()) (err error) {
+	previous := *e.copy
+	next := row{Epoch: previous.Epoch, Items: extend(previous.Items, item)}
 	switch *bug {
 	case "save-at-shutdown":
 	case "no-queue":
 		e.mu.Unlock()
-		err = e.save(next, acknowledge)
+		err = e.save(a.Context(), previous, next, acknowledge)
 		e.mu.Lock()
 	default:
-		err = e.save(next, acknowledge)
+		err = e.save(a.Context(), previous, next, acknowledge)
 	}
-	if err != nil {
+	if *bug == "retry-unchecked" && err != nil && !errors.Is(err, errStale) {
+		err = e.overwrite(a.Context(), next, guard{})
+	}
+	if err == nil || (*bug == "create-error-ignored" && previous.Items == "") {
+		e.copy = &next
+		return nil
+	}
+	if *bug != "conflict-ignored" {
 		e.copy = nil
-		if *bug != "no-order" {
-			e.failedEpoch = epoch
-			a.Stop()
-		}
-		return err
 	}
-	e.copy = &next
-	return nil
+	if !e.db.versioned && *bug != "no-order" {
+		a.Stop()
+		if *bug != "stop-only" {
+			e.failedEpoch = int64(a.Epoch)
+		}
+	}
+	return err
 }
 
-func (e *entry) ensureLoaded(epoch int64) error {
+// deactivate saves the copy once more, and drops it.
+func (e *entry) deactivate(a *lookupclient.Activation) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.copy != nil && e.copy.Epoch == int64(a.Epoch) {
+		_ = e.overwrite(context.Background(), *e.copy, guard{fenced: *bug != "hook-unfenced"}) // each write is already stored
+	}
+	e.copy = nil
+}
+
+func (e *entry) ensureLoaded(a *lookupclient.Activation) error {
+	epoch := int64(a.Epoch)
 	if epoch <= e.failedEpoch {
 		return errStale
 	}
@@ -123,72 +160,19 @@ func (e *entry) ensureLoaded(epoch int64) error {
 	if *bug == "blank-copy" {
 		e.copy = &row{Epoch: epoch}
 	}
-	loaded, err := e.load(epoch)
+	loaded, err := e.load(a.Context(), epoch)
 	if err != nil {
 		return err
 	}
 	if loaded.Epoch > epoch {
 		return errStale
 	}
+	if *bug == "load-saves" {
+		if err := e.overwrite(a.Context(), loaded, guard{}); err != nil {
+			return err
+		}
+	}
 	e.copy = &row{Epoch: epoch, Items: loaded.Items}
-	return nil
-}
-
-func (e *entry) load(epoch int64) (loaded row, err error) {
-	s, err := e.db.open()
-	if err != nil {
-		return row{}, err
-	}
-	defer s.close()
-	claim := func() error { return s.claim(e.key, epoch) }
-	find := func() (err error) {
-		loaded, err = s.find(e.key)
-		return err
-	}
-	steps := []func() error{claim, find, s.commit}
-	switch *bug {
-	case "load-before-claim":
-		steps = []func() error{find, claim, s.commit}
-	case "no-claim":
-		epoch = 0 // only creates the row
-	}
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return row{}, err
-		}
-	}
-	return loaded, nil
-}
-
-// save stores a row. It calls acknowledge only if a bug responds too early.
-func (e *entry) save(next row, acknowledge func()) error {
-	if *bug == "ack-before-write" {
-		acknowledge()
-	}
-	s, err := e.db.open()
-	if err != nil {
-		return err
-	}
-	defer s.close()
-	if *bug == "check-then-write" {
-		if stored, err := s.find(e.key); err != nil || stored.Epoch > next.Epoch {
-			return cmp.Or(err, errStale)
-		}
-	}
-	fenced := *bug != "no-fence" && *bug != "check-then-write"
-	changed, err := s.update(e.key, next, fenced)
-	if err != nil {
-		return err
-	}
-	if !changed && *bug != "rows-ignored" {
-		return errStale
-	}
-	if *bug == "ack-before-commit" {
-		acknowledge()
-	}
-	if err := s.commit(); err != nil && *bug != "commit-ignored" {
-		return err
-	}
 	return nil
 }
 

@@ -17,6 +17,24 @@
 //	stale-reads        only a write at the same instance clears a cache of reads
 //	blank-copy         a failed load leaves an empty copy
 //	read-during-load   a read does not wait for the load, and shows an empty copy
+//
+// Each of these mistakes needs one fault, and a shape with PostgreSQL and without an ORM:
+//
+//	waiter-skips-load     a write that has waited for the lock assumes that the key is still loaded
+//	stop-only             it stops the activation after a failed write, but the waiting writes still run
+//	conflict-ignored      it keeps its copy after an error, and takes a version conflict for a resent write
+//	repeat-change         after an error, it loads again and repeats the change
+//	repeat-first-change   the same, but only in a key's first write
+//	retry-unchecked       after a broken connection, it repeats the UPDATE without its checks
+//	create-error-ignored  it ignores the error of a key's first write
+//	first-write-unfenced  a key's first write does not check the epoch
+//	new-key-unclaimed     only the first write creates the row, so a load may store no epoch
+//	exists-assumed        the same, and it assumes that the row exists once it has tried to create it
+//	strict-claim          a second claim with the same epoch returns no row, which it takes for a new key
+//	load-saves            a load saves the row that it has read
+//	create-overwrites     a load that finds no row creates one, and overwrites any other
+//	read-saves            a read saves the copy without a check
+//	hook-unfenced         a deactivation saves the copy without a check
 package main
 
 import (
@@ -32,7 +50,7 @@ import (
 
 var (
 	listen    = flag.String("listen", "", "HTTP address")
-	source    = flag.String("database", "", "URL of PostgreSQL, or data source name of MariaDB for the shape audit")
+	source    = flag.String("database", "", "URL of PostgreSQL, or data source name of MariaDB for a shape with the driver mysql")
 	shapeName = flag.String("shape", "", "how to talk to the database")
 	bug       = flag.String("bug", "", "mistake to make")
 )
@@ -47,7 +65,11 @@ func main() {
 	all := &entries{db: db, byKey: map[string]*entry{}}
 
 	s := &service.Service{Listen: *listen}
-	s.Host("lists", lookupclient.Kind{})
+	s.Host("lists", lookupclient.Kind{Deactivate: func(a *lookupclient.Activation, d lookupclient.Deactivation) {
+		if d.MaySave && (db.hook || *bug == "hook-unfenced") {
+			all.get(a.Identity.Key).deactivate(a)
+		}
+	}})
 	s.Handle("POST /lists/{key}", "lists", func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
 		item, err := io.ReadAll(r.Body)
 		if err == nil {

@@ -34,7 +34,7 @@ func (s *ormSession) find(key string) (r row, err error) {
 	return r, err
 }
 
-func (s *ormSession) update(key string, next row, fenced bool) (changed bool, err error) {
+func (s *ormSession) update(key string, next row, g guard) (changed bool, err error) {
 	stored, err := s.find(key)
 	if err != nil {
 		return false, err
@@ -42,7 +42,7 @@ func (s *ormSession) update(key string, next row, fenced bool) (changed bool, er
 	// GORM would send the same BEGIN and COMMIT by itself, but two of the bugs need their own COMMIT.
 	s.tx = s.db.Begin()
 	query := s.tx.Model(&stored)
-	if fenced {
+	if g.fenced {
 		query = query.Where("epoch <= ?", next.Epoch)
 	}
 	result := query.Updates(row{Epoch: next.Epoch, Items: next.Items})

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	_ "github.com/go-sql-driver/mysql"
-	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/lib/pq"
 	"gorm.io/gorm"
 )
@@ -18,9 +17,15 @@ type shape struct {
 	driver      string
 	transaction bool   // around a load, and around a write
 	afterUpdate string // a statement with the key as its parameter
-	uuid        bool   // pgx sends such a key as 16 bytes
+	uuid        bool   // pgx sends such a key as 16 bytes, and the driver of MySQL escapes them
 	orm         bool
 	stateless   bool // each request claims and loads
+	bigint      bool // pgx sends such a key as 8 bytes
+	versioned   bool // a write also checks the previous items, so the activation continues after an error
+	resends     bool // database/sql repeats a statement whose connection breaks
+	hook        bool // a deactivation saves the copy
+	prepared    bool // COMMIT is a prepared statement, as with JDBC
+	cancels     bool // the end of the activation cancels its statements
 }
 
 var shapes = map[string]shape{
@@ -31,6 +36,13 @@ var shapes = map[string]shape{
 	"orm":          {driver: "pgx", orm: true},
 	"uuid":         {driver: "pgx", uuid: true},
 	"stateless":    {driver: "postgres", stateless: true},
+	"version":      {driver: "postgres", versioned: true},
+	"resend":       {driver: "postgres", versioned: true, resends: true},
+	"hook":         {driver: "postgres", versioned: true, hook: true},
+	"prepared":     {driver: "pgx", prepared: true},
+	"escaped":      {driver: "mysql", uuid: true},
+	"bigint":       {driver: "pgx", bigint: true},
+	"context":      {driver: "pgx", cancels: true},
 }
 
 // row is a row of the table lists.
@@ -41,14 +53,20 @@ type row struct {
 	Items string
 }
 
+// guard has the conditions of an update.
+type guard struct {
+	fenced   bool    // the row has no larger epoch
+	previous *string // the row has these items, unless it is nil
+}
+
 // session runs the statements of one load or write.
 type session interface {
 	// claim creates a key's row, or raises its epoch.
 	claim(key string, epoch int64) error
 	// find returns the zero value if a key has no row.
 	find(key string) (row, error)
-	// update stores the items and the epoch. If it is fenced, it skips a row with a larger epoch.
-	update(key string, next row, fenced bool) (changed bool, err error)
+	// update stores the items and the epoch. It skips a row that the guard rejects.
+	update(key string, next row, g guard) (changed bool, err error)
 	commit() error
 	close()
 }
@@ -65,8 +83,13 @@ func openStore() (s *store, err error) {
 		return nil, err
 	}
 	keyType := "varchar(200)"
-	if s.uuid {
+	switch {
+	case s.uuid && s.driver == "mysql":
+		keyType = "binary(16)"
+	case s.uuid:
 		keyType = "uuid"
+	case s.bigint:
+		keyType = "bigint"
 	}
 	for _, table := range []string{
 		"lists (id serial PRIMARY KEY, name " + keyType + " UNIQUE, epoch bigint, items text)",
@@ -83,11 +106,14 @@ func openStore() (s *store, err error) {
 	return s, err
 }
 
-func (s *store) open() (session, error) {
+func (s *store) open(ctx context.Context) (session, error) {
+	if !s.cancels {
+		ctx = context.Background()
+	}
 	if s.orm {
 		return &ormSession{db: s.gorm}, nil
 	}
-	return s.openSQL()
+	return s.openSQL(ctx)
 }
 
 // bind numbers the parameters of a query for PostgreSQL.
@@ -110,9 +136,10 @@ func (s *store) startBackground() {
 	}
 	every(700*time.Millisecond, func() { _ = s.db.Ping() })
 	every(300*time.Millisecond, func() {
-		if tx, err := s.db.BeginTx(context.Background(), nil); err == nil {
-			_, _ = tx.Exec(s.bind("SELECT due FROM jobs WHERE due < ?"), time.Now().UnixMilli())
-			_ = tx.Commit()
+		if tx, err := s.begin(context.Background()); err == nil {
+			_, _ = tx.exec("SELECT due FROM jobs WHERE due < ?", time.Now().UnixMilli())
+			_ = tx.commit()
+			tx.close()
 		}
 	})
 	every(7*time.Second, func() { _, _ = s.db.Exec("DELETE FROM jobs WHERE due < 0") })
