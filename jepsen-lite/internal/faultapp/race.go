@@ -14,20 +14,21 @@ import (
 //
 //   - An acknowledgement decides it.
 //   - Behind an agent, so does any response of the service, which has kept running and has seen the result.
-//   - A service that was frozen also responds with an error if it was only canceled. Its round counts only
-//     if it has acknowledged a witness: a write that was held too, but has not been overtaken.
+//   - So does any response of a frozen service that needs another statement first. The race is over by then.
+//   - Otherwise an error may only mean that the request was canceled. Such a round counts if the service
+//     has acknowledged a witness: a write that was held too, but has not been overtaken.
 
 const (
-	// witnessedRounds decide the race of the last statement before the response, which may be lost even if
-	// the witness wins. After any other statement, the service still needs the database, and one round is enough.
+	// witnessedRounds decide a race. One is not enough, because each request has its own race.
 	witnessedRounds = 3
-	// undecidedRoundsMax limits the consecutive rounds that count for no race.
-	undecidedRoundsMax = 12
+	// repeatsMax limits the rounds that repeat races, and fruitlessRepeatsMax the consecutive ones that
+	// count for none.
+	repeatsMax, fruitlessRepeatsMax = 24, 12
 )
 
 const (
-	missNoResponse miss = "with an acknowledgement, because the old owner always noticed its lost lease first: " +
-		"that is usual if it checks the lease after each write, and otherwise repeat the run on an idle machine"
+	missNoResponse miss = "with an acknowledgement, because the old owner too often noticed its lost lease first: " +
+		"unless sqlstate stores the key, repeat --faults freeze on an idle machine"
 	missGaveUp miss = "with an acknowledgement, because the old owner stopped waiting for the database: " +
 		"for the test, raise its timeout, or lower --lease"
 )
@@ -105,16 +106,17 @@ func (r *runner) countRaces(held []*trial) {
 
 // countRound reports whether a trial counts for its race.
 func (r *runner) countRound(x *race, t *trial, witnessed bool) bool {
-	responded := t.racing && t.senderWaited && t.response.fromService()
+	// Only an agent replaces the response of an owner that got the request directly.
+	responded := t.racing && t.senderWaited && (t.response.fromService() || !t.owner.isAgent())
+	isWrite := t.Phase == faulttable.Write || t.Phase == faulttable.FirstWrite
+	mayBeCanceled := !t.owner.isAgent() && isWrite && t.statement == r.lastBeforeResponse(t.Phase)
 	switch {
-	case t.racing && t.response.Acknowledged(), responded && t.owner.isAgent():
+	case t.racing && t.response.Acknowledged(), responded && !mayBeCanceled:
 		x.decided = true
 		return true
 	case responded && witnessed:
 		x.witnessed++
-		isWrite := t.Phase == faulttable.Write || t.Phase == faulttable.FirstWrite
-		isLast := isWrite && t.statement == r.lastBeforeResponse(t.Phase)
-		x.decided = !isLast || x.witnessed >= witnessedRounds
+		x.decided = x.witnessed >= witnessedRounds
 		return true
 	case t.missed != "":
 		x.why = t.missed
@@ -129,7 +131,11 @@ func (r *runner) countRound(x *race, t *trial, witnessed bool) bool {
 // repeatRaces repeats the races until each is decided, or is recorded as unreached. It says how many were decided.
 func (r *runner) repeatRaces() string {
 	rs := r.isolation.races
-	for fruitless := 0; fruitless < undecidedRoundsMax && len(rs.open()) > 0 && !r.decided(); {
+	fruitless := 0
+	for range repeatsMax {
+		if fruitless == fruitlessRepeatsMax || len(rs.open()) == 0 || r.decided() {
+			break
+		}
 		before := rs.progress
 		r.runRound(nextRound(rs.open()))
 		if fruitless++; rs.progress > before {

@@ -7,7 +7,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-func TestCountRaces(t *testing.T) {
+func TestCountRaces_DecidesOnlyWhenTheVerdictIsKnown(t *testing.T) {
 	// round has the statuses of a late write and of its witness.
 	type round struct {
 		status, witness      int
