@@ -115,6 +115,6 @@ func (t *Timeline) copyState() (s state, now time.Time) {
 	for i := range s.queues {
 		s.queues[i].records = slices.Clone(s.queues[i].records)
 	}
-	// The replicated clock stands still while the cluster writes nothing.
+	// The replicated clock does not advance while the cluster writes nothing.
 	return s, time.UnixMilli(int64(s.end.Time)).Add(time.Since(t.advancedAt))
 }
