@@ -330,9 +330,16 @@ func (n *Node) run() error {
 	n.tasks.Go(n.recordStops)
 	n.tasks.Go(func() { n.peerService.AdoptRevocations(n.ctx) })
 	n.tasks.Go(func() { n.monitor.PersistLastHosted(n.ctx) })
+	n.tasks.Go(func() { n.peers.PruneRemoved(n.ctx, n.wasRemoved) })
 	return n.bootstrap.KeepRegistered(n.ctx, n.group(), bootstrap.Registration{
 		Record: n.record(), Local: n.peerService, Conn: n.peers.Conn,
 	})
+}
+
+// wasRemoved reports whether a server has been removed from the cluster.
+func (n *Node) wasRemoved(server string) bool {
+	s, _ := n.group().View().Server(server)
+	return s.Removed
 }
 
 // record returns what the replicated state should hold for this server.

@@ -116,6 +116,17 @@ func (k *emptyAppendCache) releaseAll() {
 	}
 }
 
+func (k *emptyAppendCache) prune(removed func(raft.ServerID) bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for id, c := range k.peers {
+		if removed(id) {
+			c.release()
+			delete(k.peers, id)
+		}
+	}
+}
+
 func (c *cachedAppend) release() {
 	if c.hold != nil {
 		c.hold.Reset(0)

@@ -30,6 +30,8 @@
 //     there is a new entry, or a heartbeat is late or fails.
 //   - A follower learns of a commit only with the next entry, or after a commit timeout. See
 //     [Transport.LearnCommit].
+//   - Idle connections to a removed server stay open forever, with their buffers. Each peer has its
+//     own pool, which is closed after its removal.
 //
 // # Defects in elections
 //
@@ -72,5 +74,5 @@
 //
 // One goroutine delivers incoming requests to Raft. There is one more for each AppendEntries,
 // vote, pre-vote or TimeoutNow request in flight, and up to two at each end of a snapshot transfer.
-// [Transport.Wait] waits for all of them.
+// Another one closes the pools of removed servers. [Transport.Wait] waits for all of them.
 package rafttransport

@@ -88,7 +88,7 @@ func (t *Transport) RequestPreVote(
 	}
 	t.candidacy.requested.Store(req)
 	err := t.call(id, PreVote, func() error {
-		return t.retryPooled(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
+		return t.retryPooled(func() error { return t.pools.of(id).rpcs.RequestPreVote(id, to, req, resp) })
 	})
 	if t.candidacy.yielded.Load() == req && resp.Granted {
 		t.logElection("ignoring a granted pre-vote", string(id), "this server has yielded to a better candidate")

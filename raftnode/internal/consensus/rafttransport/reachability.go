@@ -79,3 +79,10 @@ func (r *reachability) recordHeartbeat(id raft.ServerID, ok bool) {
 		delete(r.failures, id)
 	}
 }
+
+func (r *reachability) prune(removed func(raft.ServerID) bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	deletePeers(r.gates, removed)
+	deletePeers(r.failures, removed)
+}

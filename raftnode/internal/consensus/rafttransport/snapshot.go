@@ -292,7 +292,7 @@ func (t *Transport) sendSnapshot(
 	defer source.abort()
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
-	t.tasks.Go(func() { done <- t.NetworkTransport.InstallSnapshot(id, to, &reqCopy, &respCopy, source) })
+	t.tasks.Go(func() { done <- t.pools.of(id).rpcs.InstallSnapshot(id, to, &reqCopy, &respCopy, source) })
 	failing, grace := t.peers.failingCh(id), (<-chan time.Time)(nil)
 	var recovered <-chan struct{}
 	for {

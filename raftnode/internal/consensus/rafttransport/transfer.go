@@ -37,7 +37,7 @@ func (t *Transport) sendTimeoutNow(
 	return t.call(id, TimeoutNow, func() error {
 		respCopy, done := raft.TimeoutNowResponse{}, make(chan error, 1)
 		t.tasks.Go(func() {
-			done <- t.retryPooled(func() error { return t.NetworkTransport.TimeoutNow(id, to, &reqCopy, &respCopy) })
+			done <- t.retryPooled(func() error { return t.pools.of(id).rpcs.TimeoutNow(id, to, &reqCopy, &respCopy) })
 		})
 		select {
 		case err := <-done:

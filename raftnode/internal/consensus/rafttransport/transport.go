@@ -3,7 +3,6 @@ package rafttransport
 import (
 	"errors"
 	"io"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -80,7 +79,7 @@ type Transport struct {
 	exclusive    chan func() // run between two incoming requests
 	contacts     contactTracker
 	commits      commitNews
-	heartbeats   *raft.NetworkTransport // sends only heartbeats
+	pools        peerPools // for outgoing RPCs; the embedded transport only receives
 	raft         *atomic.Pointer[raft.Raft]
 	logs         raft.LogStore // as Raft sees it
 	async        *asyncLog     // below logs and its cache
@@ -103,9 +102,6 @@ type Transport struct {
 	once  sync.Once
 }
 
-// connPoolSize is how many idle connections to a peer are kept.
-const connPoolSize = 3
-
 // New returns a transport that accepts connections immediately. Start Raft with it, with
 // [Transport.LogStore] and with [Transport.VoteStore], and then call [Transport.SetRaft].
 func New(c Config) *Transport {
@@ -120,18 +116,13 @@ func New(c Config) *Transport {
 		Stream: listener, MaxPool: connPoolSize, MaxRPCsInFlight: 1, Timeout: c.Timeout,
 		MsgpackUseNewTimeFormat: true, Logger: c.Logger,
 	}
-	// A slower heartbeat would be too late for the leader lease. A healed peer lags for at most
-	// this timeout plus Raft's heartbeat backoff of half an election timeout.
-	heartbeats := config
-	heartbeats.Stream = &dialOnlyLayer{StreamLayer: c.Stream, done: make(chan struct{})}
-	heartbeats.MaxPool, heartbeats.Timeout = 1, min(c.Timeout, c.ElectionTimeout)
-
+	openPool := func() peerPool { return newPeerPool(config, c.ElectionTimeout) }
 	r := new(atomic.Pointer[raft.Raft])
 	retention := &logRetention{raft: r}
 	emptyAppends := &emptyAppendCache{election: c.ElectionTimeout, peers: map[raft.ServerID]*cachedAppend{}}
 	t := &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&config),
-		heartbeats:       raft.NewNetworkTransportWithConfig(&heartbeats),
+		pools:            peerPools{open: openPool, byPeer: map[raft.ServerID]peerPool{}},
 		config:           c,
 		listener:         listener,
 		consumer:         make(chan raft.RPC),
@@ -147,7 +138,6 @@ func New(c Config) *Transport {
 	cache, _ := raft.NewLogCache(cachedEntries, t.async) // fails only without a capacity
 	t.votes = voteStore{transport: t, sem: make(chan struct{}, 1)}
 	t.logs = logStore{cache, c.Snapshots, r, retention, emptyAppends}
-	t.TimeoutScale = snapshotScale
 	t.tasks.Go(t.consume)
 	return t
 }
@@ -157,6 +147,7 @@ func (t *Transport) SetRaft(r *raft.Raft) {
 	r.RegisterObserver(raft.NewObserver(nil, false, t.observeLeader))
 	r.RegisterObserver(raft.NewObserver(nil, false, t.emptyAppends.observe))
 	t.raft.Store(r)
+	t.tasks.Go(func() { t.pruneRemoved(r) })
 }
 
 // LogStore returns the wrapper of [Config.Log] that Raft must use.
@@ -171,26 +162,6 @@ func (t *Transport) VoteStore(s raft.StableStore) raft.StableStore {
 
 // Consumer implements [raft.Transport].
 func (t *Transport) Consumer() <-chan raft.RPC { return t.consumer }
-
-// dialOnlyLayer is a stream layer that accepts no connections and does not close the underlying
-// layer.
-type dialOnlyLayer struct {
-	raft.StreamLayer
-	once sync.Once
-	done chan struct{}
-}
-
-// Accept blocks until Close.
-func (d *dialOnlyLayer) Accept() (net.Conn, error) {
-	<-d.done
-	return nil, net.ErrClosed
-}
-
-// Close unblocks Accept.
-func (d *dialOnlyLayer) Close() error {
-	d.once.Do(func() { close(d.done) })
-	return nil
-}
 
 // SetHeartbeatHandler does nothing, which disables the heartbeat fast path.
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
@@ -253,7 +224,7 @@ func (t *Transport) sendHeartbeat(
 	if t.async.failed.Load() { // Raft would notice only at its next write
 		return errDeposed
 	}
-	err := t.call(id, Heartbeat, func() error { return t.heartbeats.AppendEntries(id, to, req, resp) })
+	err := t.call(id, Heartbeat, func() error { return t.pools.of(id).heartbeats.AppendEntries(id, to, req, resp) })
 	t.peers.recordHeartbeat(id, err == nil)
 	t.emptyAppends.recordHeartbeat(id, err == nil && resp.Success) // Raft ignores a newer term in this response
 	if err != nil && err.Error() == errReceiving.Error() && resp.Term == req.Term {
@@ -274,7 +245,7 @@ func (t *Transport) sendEntries(
 	}
 	// Raft reuses req and resp after an early return
 	reqCopy, respCopy, done := *req, raft.AppendEntriesResponse{}, make(chan error, 1)
-	t.senders.Go(func() { done <- t.NetworkTransport.AppendEntries(id, to, &reqCopy, &respCopy) })
+	t.senders.Go(func() { done <- t.pools.of(id).rpcs.AppendEntries(id, to, &reqCopy, &respCopy) })
 	select {
 	case err := <-done:
 		*resp = respCopy
@@ -360,7 +331,8 @@ func (t *Transport) Connect(server string) {
 		return // its connections are in use
 	}
 	req := &raft.AppendEntriesRequest{RPCHeader: headerOf(t.config.Server)}
-	for _, pool := range []*raft.NetworkTransport{t.NetworkTransport, t.heartbeats} {
+	pools := t.pools.of(raft.ServerID(server))
+	for _, pool := range []*raft.NetworkTransport{pools.rpcs, pools.heartbeats} {
 		_ = t.retryPooled(func() error {
 			if pool.IsShutdown() {
 				return nil
@@ -385,9 +357,10 @@ func (t *Transport) InstallSnapshot(
 	return err
 }
 
-// Close closes both underlying transports.
+// Close closes the underlying transports.
 func (t *Transport) Close() error {
-	return errors.Join(t.NetworkTransport.Close(), t.heartbeats.Close())
+	t.pools.close()
+	return t.NetworkTransport.Close()
 }
 
 // Stop unblocks everything that waits in the transport. It is idempotent.

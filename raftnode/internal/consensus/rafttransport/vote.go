@@ -176,7 +176,7 @@ func (t *Transport) sendVoteRequest(
 ) error {
 	begin := time.Now()
 	err := t.call(id, Vote, func() error {
-		return t.retryPooled(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
+		return t.retryPooled(func() error { return t.pools.of(id).rpcs.RequestVote(id, to, req, resp) })
 	})
 	if err == nil {
 		t.allowForVote(begin)

@@ -46,3 +46,9 @@ func (p *appendWindow) record(id raft.ServerID, entries int, err error) {
 		delete(p.limits, id)
 	}
 }
+
+func (p *appendWindow) prune(removed func(raft.ServerID) bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	deletePeers(p.limits, removed)
+}

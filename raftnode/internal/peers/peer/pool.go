@@ -17,10 +17,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/protocodec"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/peers/peerv1"
@@ -34,8 +36,10 @@ const (
 	// probeTimeout bounds a liveness probe, which the other server serves from memory.
 	probeTimeout = time.Second
 	// idleTimeout is how long a connection stays open without calls. Until then gRPC keeps
-	// reconnecting, even to a removed server.
+	// reconnecting.
 	idleTimeout = time.Minute
+	// pruneInterval is how often the connections to removed servers are closed.
+	pruneInterval = 30 * time.Second
 )
 
 // The HTTP/2 flow-control windows between servers. They are fixed, because gRPC sizes a dynamic window
@@ -148,6 +152,22 @@ func (p *Pool) Len() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.clients)
+}
+
+// PruneRemoved regularly closes the connections to removed servers, until ctx is done. gRPC keeps
+// goroutines even for an idle connection.
+func (p *Pool) PruneRemoved(ctx context.Context, removed func(server string) bool) {
+	for ctxtime.Wait(ctx, pruneInterval) {
+		p.mu.Lock()
+		for key, c := range p.clients {
+			// A removed server that is still connected may be finishing a forwarded call.
+			if removed(key.server) && c.grpc.GetState() != connectivity.Ready {
+				_ = c.grpc.Close()
+				delete(p.clients, key)
+			}
+		}
+		p.mu.Unlock()
+	}
 }
 
 // Close closes all connections and waits for the probes in flight.
