@@ -39,7 +39,8 @@ sites: build ## Faults: check that leases and locks last and calls resume, in ev
 	./bin/berth fault run failovers glitches planned-steps --site $(SITES) --cluster-size $(SIZES) --duration 2s --seed $(SEED) --store .ci/faults
 	./bin/berth fault run slow-failover --duration 2s --seed $(SEED) --store .ci/faults
 
-soak: build ## Faults: repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round
+soak: build ## Faults: check that nothing grows with history, then repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round
+	$(GO) test -count=1 -v -timeout 1h ./test/churn -rounds 30
 	./bin/berth fault run --all --at-once 2 --duration 30s --seed $(SEED) --for $(HOURS)h --store .ci/faults
 
 faults: ## Faults: run SEEDS (default 200) new simulation seeds, then process and network faults: a few minutes, root, Linux
