@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/asynkron/protoactor-go/cluster"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/proctest"
@@ -54,6 +55,33 @@ func (s *scripts) testTopology(t *testing.T) {
 				t.Errorf("the member at %s is listed as %v", other.ActorSystem.Address(), m)
 			}
 		}
+	}
+}
+
+// testGossip checks that a new process gets the state of the current members, and nothing of earlier ones.
+func (s *scripts) testGossip(t *testing.T) {
+	const key = "version"
+	has := func(c, of *cluster.Cluster) bool {
+		state, err := c.Gossip.GetState(key)
+		return err == nil && state[of.ActorSystem.ID] != nil
+	}
+	members := startMembers(t, 2, "gossip", s.servers.config())
+	departed, current := members[0], members[1]
+	for _, c := range members {
+		c.Gossip.SetState(key, wrapperspb.String("1"))
+	}
+	proctest.Await(t, "the state has spread", func() bool { return has(current, departed) })
+	departed.Shutdown(false)
+	proctest.Await(t, "the member has left the topology", func() bool { return len(membersOf(current)) == 1 })
+
+	// One message has all the state that the sender passes on.
+	newest := startMembers(t, 1, "gossip", s.servers.config())[0]
+	proctest.Await(t, "the new member has the current one's state", func() bool { return has(newest, current) })
+	if has(newest, departed) {
+		t.Error("the new member has the state of one that left before it started")
+	}
+	if newest.Remote.BlockList().IsBlocked(departed.ActorSystem.ID) {
+		t.Error("the new member's block list has one that left before it started")
 	}
 }
 

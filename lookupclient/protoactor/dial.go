@@ -28,22 +28,26 @@ func openStream(
 ) (grpc.ClientStream, error) {
 	stream, err := open(ctx, desc, conn, method, options...)
 	if err != nil {
+		_ = conn.Close() // see closeIfAbandoned
 		return nil, err
 	}
-	return &endpointStream{ClientStream: stream}, nil
+	return &endpointStream{ClientStream: stream, conn: conn}, nil
 }
 
 // endpointStream is the stream of one of protoactor-go's endpoints.
 type endpointStream struct {
 	grpc.ClientStream
-	closed atomic.Bool
-	failed atomic.Bool // a send has failed, so the endpoint stops although it was not terminated
+	conn      *grpc.ClientConn
+	connected atomic.Bool // the peer has responded to the handshake
+	closed    atomic.Bool
+	failed    atomic.Bool // a send has failed, so the endpoint stops although it was not terminated
 }
 
 func (s *endpointStream) SendMsg(m any) error {
 	err := s.ClientStream.SendMsg(m)
 	if err != nil {
 		s.failed.Store(true)
+		s.closeIfAbandoned()
 	}
 	return err
 }
@@ -55,8 +59,21 @@ func (s *endpointStream) CloseSend() error {
 
 func (s *endpointStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
-	if err != nil && s.closed.Load() && !s.failed.Load() {
+	if err == nil {
+		s.connected.Store(true)
+		return nil
+	}
+	s.closeIfAbandoned()
+	if s.closed.Load() && !s.failed.Load() {
 		return io.EOF
 	}
 	return err
+}
+
+// closeIfAbandoned closes the connection of a stream that has failed before the end of its handshake.
+// protoactor-go then creates another connection, and would leave this one dialing a dead address.
+func (s *endpointStream) closeIfAbandoned() {
+	if !s.connected.Load() {
+		_ = s.conn.Close()
+	}
 }

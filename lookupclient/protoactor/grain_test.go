@@ -134,7 +134,7 @@ func TestGrains(t *testing.T) {
 		"forward": s.testForward, "terminated event": s.testTerminatedEvent, "rejoin": s.testRejoin,
 		"options": s.testOptions, "lookup conflict": s.testLookupConflict, "prefer-local": s.testPreferLocal,
 		"continuation after restart": s.testContinuationAfterRestart, "recovered start panic": s.testRecoveredStartPanic,
-		"forward to child": s.testForwardToChild,
+		"forward to child": s.testForwardToChild, "gossip": s.testGossip,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -55,7 +55,12 @@ func newProvider(config Config) *provider {
 
 // StartMember publishes the topology, and then joins berth. The order matters, because a topic
 // that starts on this member drops the subscribers that are outside the topology.
-func (p *provider) StartMember(c *cluster.Cluster) error { return p.start(c, true) }
+func (p *provider) StartMember(c *cluster.Cluster) error {
+	if err := replaceGossip(c); err != nil {
+		return err
+	}
+	return p.start(c, true)
+}
 
 // StartClient publishes the topology.
 func (p *provider) StartClient(c *cluster.Cluster) error { return p.start(c, false) }
