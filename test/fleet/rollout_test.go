@@ -113,6 +113,31 @@ func TestRollout_InPlace(t *testing.T) {
 	})
 }
 
+// Nodes are drained in turn, and each one's replacements start late. The one new member must not get all
+// the active identities of the next node, although the others' idle identities keep it the emptiest.
+func TestRollout_NodeDrain(t *testing.T) {
+	runSlow(t, balanced, func(f *fleet) {
+		f.joinNew(*members)
+		f.add(cart, 100**members)
+		f.request()
+		f.ids = nil // these are idle from now on, so they are not placed again
+		active := f.add(cart, 25**members)
+		f.request()
+
+		r := &rollout{fleet: f}
+		r.step(r.live[0])
+		r.joinNew(1)
+		r.step(r.live[:*members/3]...)
+		isActive := func(id placement.Identity) float64 {
+			if slices.Contains(active, id) {
+				return 1
+			}
+			return 0
+		}
+		f.atMost("most shares of the active identities", slices.Max(f.shares(isActive)), 2)
+	})
+}
+
 // Half of the members are replaced twice, so their identities must restart twice.
 func TestRollout_Rollback(t *testing.T) {
 	runSlow(t, balanced, func(f *fleet) {

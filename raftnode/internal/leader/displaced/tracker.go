@@ -8,7 +8,6 @@ package displaced
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -31,21 +30,28 @@ type Tracker struct {
 	// The end of a member is one change, however much it owned. Finding its identities takes a scan of
 	// the whole index, during which they are already being placed. Until then an older view stands in.
 	waiting, scanning ends
+	waves             map[string]*wave // by kind
 }
 
 // ends holds incarnations that have ended, and a view in which they still own their identities.
 type ends struct {
 	before *snapshot.View
 	owners []placement.Incarnation
+	lost   map[ownedKind]bool // those of their kinds whose identities are displaced
 }
 
-// owned reports whether id is of a balanced kind, and one of the incarnations owned it.
+type ownedKind struct {
+	owner placement.Incarnation
+	kind  string
+}
+
+// owned reports whether one of the incarnations owned id, and its end has displaced it.
 func (x *ends) owned(id placement.Identity) bool {
 	if x.before == nil {
 		return false
 	}
 	e, _ := x.before.Lookup(id)
-	return slices.Contains(x.owners, e.Owner) && isBalanced(x.before, id.Kind)
+	return x.lost[ownedKind{e.Owner, id.Kind}]
 }
 
 func isBalanced(v *snapshot.View, kind string) bool {
@@ -77,7 +83,8 @@ func (t *Tracker) Releasing(v *snapshot.View, r *fsm.Release, leaving bool) {
 	if owner == nil || e.Owner != r.Incarnation || e.Epoch != r.Epoch {
 		return // the state machine will reject it
 	}
-	if leaving || !owner.TakesPlacements() {
+	isLeaver := leaving || !owner.TakesPlacements()
+	if isLeaver && t.displaces(v, r.Identity.Kind, owner) {
 		t.add(r.Identity)
 	}
 }
@@ -86,6 +93,8 @@ func (t *Tracker) Releasing(v *snapshot.View, r *fsm.Release, leaving bool) {
 func (t *Tracker) Observe(before *snapshot.View, changes []fsm.Change) {
 	for i := range changes {
 		switch c := &changes[i]; c.Type {
+		case fsm.MemberJoined:
+			t.endWaves(c.Member)
 		case fsm.MemberEnded:
 			t.memberEnded(before, c.Member)
 		case fsm.PlacementChanged:
@@ -111,16 +120,22 @@ func (t *Tracker) add(id placement.Identity) {
 }
 
 func (t *Tracker) memberEnded(before *snapshot.View, m *placement.Member) {
-	lost := func(kind string) bool {
-		return before.MemberKindLoad(m.Incarnation, kind) > 0 && isBalanced(before, kind)
+	var lost []string
+	for _, kind := range m.Kinds {
+		if before.MemberKindLoad(m.Incarnation, kind) > 0 && isBalanced(before, kind) && t.displaces(before, kind, m) {
+			lost = append(lost, kind)
+		}
 	}
-	if !slices.ContainsFunc(m.Kinds, lost) {
+	if lost == nil {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.waiting.before == nil { // members that end together share the oldest view, and one scan
-		t.waiting.before = before
+		t.waiting = ends{before: before, lost: map[ownedKind]bool{}}
+	}
+	for _, kind := range lost {
+		t.waiting.lost[ownedKind{m.Incarnation, kind}] = true
 	}
 	t.waiting.owners = append(t.waiting.owners, m.Incarnation)
 	t.active.Store(true)
@@ -143,7 +158,7 @@ func (t *Tracker) Step(ctx context.Context, newest func() *snapshot.View, now le
 	defer t.mu.Unlock()
 	t.scanning = ends{} // an old view holds on to all the state that has changed since
 	if t.ids.len() == 0 && t.waiting.before == nil {
-		t.ids = recentSet{} // a map does not shrink
+		t.ids, t.waves = recentSet{}, nil // a map does not shrink
 		t.active.Store(false)
 	}
 }
@@ -154,7 +169,7 @@ func (t *Tracker) scan(ctx context.Context, ended ends, newest func() *snapshot.
 	for done := false; !done && ctx.Err() == nil; {
 		cursor, done = ended.before.ScanOwned(ended.owners, cursor, scanRecords, func(p snapshot.Placement) bool {
 			e, _ := newest().Lookup(p.Identity)
-			if e.Phase != placement.Settled && isBalanced(ended.before, p.Identity.Kind) {
+			if e.Phase != placement.Settled && ended.owned(p.Identity) {
 				t.add(p.Identity)
 			}
 			return true

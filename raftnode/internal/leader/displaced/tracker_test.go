@@ -157,3 +157,41 @@ func TestRecentSet_MemoryLimit(t *testing.T) {
 		t.Errorf("got %d identities, want exactly the newest %d", s.len(), 2*halfMax)
 	}
 }
+
+// One empty member replaces one leaver, whether that drains or dies. A join makes room again.
+func TestTracker_Wave(t *testing.T) {
+	for name, leave := range map[string]func(*fixture, placement.Identity){
+		"died": func(f *fixture, id placement.Identity) {
+			e, _ := f.machine.Publish().Lookup(id)
+			f.do(&fsm.Expire{Incarnation: e.Owner})
+		},
+		"drained": func(f *fixture, id placement.Identity) {
+			e, _ := f.machine.Publish().Lookup(id)
+			f.do(&fsm.Drain{Incarnation: e.Owner})
+			f.Releasing(f.machine.Publish(), &fsm.Release{Identity: id, Incarnation: e.Owner, Epoch: e.Epoch}, false)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			second, third := placement.Identity{Kind: "cart", Key: "2"}, placement.Identity{Kind: "cart", Key: "3"}
+			// The cordons give m1, m2 and m3 one identity each.
+			f.do(&fsm.Cordon{Incarnation: f.owner})
+			f.settle(second)
+			f.do(&fsm.Cordon{Incarnation: f.machine.Publish().Roster.Find("m2").Incarnation})
+			f.join("m3")
+			f.settle(third)
+			f.join("m4")
+
+			leave(f, cart)
+			leave(f, second)
+			f.join("m5")
+			leave(f, third)
+			for _, when := range []string{"at once", "after a step"} {
+				if !f.Has(cart) || f.Has(second) || !f.Has(third) {
+					t.Errorf("%s: got displaced %t, %t, %t, want true, false, true", when, f.Has(cart), f.Has(second), f.Has(third))
+				}
+				f.stepAfter(time.Second)
+			}
+		})
+	}
+}
