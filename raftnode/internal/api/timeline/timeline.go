@@ -51,7 +51,8 @@ func (t *Timeline) Record(e *events.Event) {
 	message := watch.Message(e)
 	encoded, err := proto.Marshal(message)
 	if err != nil {
-		panic("timeline: cannot encode an event: " + err.Error()) // unreachable: the state holds only valid UTF-8
+		t.Skip(e.Index, e.Time) // the state should hold only valid UTF-8, but a list of events is not worth a crash
+		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -269,3 +269,16 @@ func TestTimeline_Limits(t *testing.T) {
 		t.Errorf("got %d events of %d bytes, want at most %d bytes", len(q.records), q.bytes, queueBytesMax)
 	}
 }
+
+// Every server applies the same entry, so a panic here would stop the whole cluster, also after a restart.
+func TestRecord_EventThatCannotBeEncodedIsAGap(t *testing.T) {
+	var l log
+	l.apply(memberEvent(events.MemberJoined, fsm.CauseJoin, placement.Member{}))
+	invalid := memberEvent(events.MemberJoined, fsm.CauseJoin, placement.Member{})
+	invalid.Member, invalid.Detail.Member.ID = "\xff", "\xff"
+	l.apply(invalid)
+	got := l.all()
+	if len(got.Events) != 1 || len(got.Gaps) != 1 || got.Gaps[0].LastIndex != 2 {
+		t.Errorf("got %v, want the first event, and a gap for the second", got)
+	}
+}
