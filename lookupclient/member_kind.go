@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/kinddefault"
 	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
 )
@@ -128,8 +129,8 @@ const Activating = MaxConcurrentActivations
 const (
 	defaultStopTimeout  = 10 * time.Second
 	defaultQueueTimeout = 10 * time.Second
-	defaultAlarmTimeout = time.Minute
-	defaultMaxQueued    = 1000
+	defaultAlarmTimeout = kinddefault.AlarmTimeout
+	defaultMaxQueued    = kinddefault.MaxQueued
 	// kindTimeoutMin rejects a timeout that was written without a unit.
 	kindTimeoutMin = time.Millisecond
 )

@@ -78,6 +78,7 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 		config.Logger.Warn("the cluster has TLS, but this process reaches the others without it, " +
 			"and cannot work with any that have PeerListen; set PeerListen on all")
 	}
+	s.logChecklist(config.Logger, ports.public.listener.Addr(), ports.peer.listener.Addr())
 
 	health.member.Store(router.Member) // the ports already queue connections
 	monitor := s.newMonitor(router.Member, trust)
