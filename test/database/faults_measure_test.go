@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -36,6 +37,7 @@ func buildFaultWriters(t *testing.T, columns []version) map[string]string {
 		programs[v.commit] = filepath.Join(t.TempDir(), "faultwriter")
 		build := exec.Command("go", "build", "-buildvcs=false", "-o", programs[v.commit], "./faultwriter")
 		if v.commit != "" {
+			build.Args = slices.Insert(build.Args, 2, "-tags=released")
 			build.Env = append(os.Environ(), "GOWORK="+workspaceWith(t, v.commit))
 		}
 		outputOf(t, build)
@@ -137,6 +139,7 @@ func (w *cellWriter) start(t *testing.T, program string, f fault) {
 		"limit":           w.cell.pool.limit,
 		"connect-timeout": w.cell.pool.connectTimeout,
 		"options":         w.cell.version.options,
+		"checked":         w.cell.version.isChecked(),
 		"network":         f.network,
 		"warm-up":         faultWarmUp,
 		"outage":          f.outage,

@@ -16,6 +16,8 @@ import (
 
 // This file defines the table of database faults, and its rule: in each row, the working tree is as
 // good as the better of 0.6.0 and 0.7.0, within noise. `make database-faults` prints the whole table.
+// The column "checked" also runs sqlstate.HealthCheck, and has its own rule: the check agrees with the writes,
+// and does not delay them.
 
 var (
 	rowPattern = flag.String("rows", `^(failover-0s|switchover|proxy-restart|disk-stall)/(pgxpool|pq)-4$`,
@@ -32,7 +34,10 @@ var versions = []version{
 	{"0.7.0", "b74ae19b", "{}"},
 	{"tree", "", "{}"},
 	{"grouped", "", `{"GroupCommit":true}`},
+	{"checked", "", "{}"},
 }
+
+func (v version) isChecked() bool { return v.name == "checked" }
 
 // faultPool has flags of faultwriter. Zero means no limit, or no timeout.
 type faultPool struct {
@@ -63,19 +68,21 @@ type fault struct {
 	// probes is how many connections the tree may open to look for a writable server. 0.6.0 opens none,
 	// and therefore never recovers from a switchover.
 	probes int
+	// makesSick indicates that the server takes no statement that writes, for long enough to fail three checks.
+	makesSick bool
 }
 
 // faults has the longest first, because only some run at a time.
 var faults = []fault{
-	{name: "failover-40s", outage: 40 * time.Second, duration: 145 * time.Second, rate: 2, network: "silent"},
-	{name: "failover-15s", outage: 15 * time.Second, duration: 145 * time.Second, rate: 2, network: "silent"},
+	{name: "failover-40s", outage: 40 * time.Second, duration: 145 * time.Second, rate: 2, network: "silent", makesSick: true},
+	{name: "failover-15s", outage: 15 * time.Second, duration: 145 * time.Second, rate: 2, network: "silent", makesSick: true},
 	{name: "two-hosts", duration: 35 * time.Second, rate: 2, network: "first-host", isPostgresOnly: true},
 	{name: "disk-stall", outage: 23 * time.Second, duration: 25 * time.Second, rate: 2,
 		begin: (*faultServer).stallDisk, end: (*faultServer).resumeDisk},
 	{name: "failover-0s", duration: 20 * time.Second, rate: 2, network: "silent"},
-	{name: "read-only", outage: 20 * time.Second, duration: 24 * time.Second, rate: 2, isPostgresOnly: true, probes: 30,
+	{name: "read-only", outage: 20 * time.Second, duration: 24 * time.Second, rate: 2, isPostgresOnly: true, probes: 30, makesSick: true,
 		begin: (*faultServer).forbidWrites, end: (*faultServer).allowWrites},
-	{name: "switchover-10s", outage: 10 * time.Second, duration: 15 * time.Second, rate: 2,
+	{name: "switchover-10s", outage: 10 * time.Second, duration: 15 * time.Second, rate: 2, makesSick: true,
 		begin: (*faultServer).reconnectReadOnly, end: (*faultServer).allowNewWriters},
 	{name: "restart", outage: 3 * time.Second, duration: 12 * time.Second, rate: 2,
 		begin: (*faultServer).shutDown, end: (*faultServer).start},
@@ -91,6 +98,10 @@ type cell struct {
 	Resumed        time.Duration // see faultwriter's type result
 	Failed, Opened int
 	held           int // the most connections that the server had at a time
+	Checks         struct {
+		FailedInARow int
+		LastFailure  time.Duration
+	}
 }
 
 func (c *cell) String() string {
@@ -98,7 +109,11 @@ func (c *cell) String() string {
 	if c.Resumed > 0 {
 		resumed = fmt.Sprintf("%.1fs", c.Resumed.Seconds())
 	}
-	return fmt.Sprintf("%6s %3d %3d %2d", resumed, c.Failed, c.Opened, c.held)
+	text := fmt.Sprintf("%6s %3d %3d %2d", resumed, c.Failed, c.Opened, c.held)
+	if c.version.isChecked() {
+		text += fmt.Sprintf("; %2d until %.1fs", c.Checks.FailedInARow, c.Checks.LastFailure.Seconds())
+	}
+	return text
 }
 
 // faultRow has a cell for each version.
@@ -137,9 +152,33 @@ func (c *cell) worseThan(release *cell, f fault) (measures []string) {
 	return measures
 }
 
-// violations applies the rule to a row.
+// checkViolations compares a cell's health checks with its writes.
+func (c *cell) checkViolations(f fault) (found []string) {
+	const sickAfter = 3 // failures in a row
+	wasSick := c.Checks.FailedInARow >= sickAfter
+	if wasSick && c.Failed == 0 && !f.makesSick {
+		found = append(found, "the process was sick, although no write failed")
+	}
+	if !wasSick && f.makesSick {
+		found = append(found, "the check missed the fault")
+	}
+	if wasSick && c.Resumed > 0 && c.Checks.LastFailure > c.Resumed+resumedNoise {
+		found = append(found, "the check failed after the writes had resumed")
+	}
+	return found
+}
+
+// violations applies the rules to a row.
 func (r faultRow) violations(f fault) (found []string) {
 	for _, c := range r {
+		if c.version.isChecked() { // it has more connections than the releases
+			found = append(found, c.checkViolations(f)...)
+			isBetter := func(tree *cell) bool { return tree.version.name == "tree" && (c.resumesLaterThan(tree) || c.failsMoreThan(tree)) }
+			if slices.ContainsFunc(r, isBetter) {
+				found = append(found, "the writes do worse with the check")
+			}
+			continue
+		}
 		for _, release := range r {
 			if c.version.commit != "" || release.version.commit == "" {
 				continue
@@ -214,7 +253,7 @@ func testFault(t *testing.T, f fault, rows []faultRow, programs map[string]strin
 func formatRows(f fault, rows []faultRow) string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 1, ' ', 0)
-	fmt.Fprintf(w, "time until writes resume, failed writes, connections opened and held\n%s", f.name)
+	fmt.Fprintf(w, "time until writes resume, failed writes, connections opened and held; failed checks in a row\n%s", f.name)
 	for _, c := range rows[0] {
 		fmt.Fprintf(w, "\t| %s", c.version.name)
 	}

@@ -1,12 +1,13 @@
 // Command faultwriter fills one cell of the table of database faults (../faults_test.go). It writes
-// through package sqlstate at a steady rate. It uses only names that berth 0.6.0 has, so that it
-// builds against each release since.
+// through package sqlstate at a steady rate. With the build tag released, it uses only names that
+// berth 0.6.0 has, so that it builds against each release since.
 //
 // It prints a line when it is ready, begins when its standard input ends, and prints a result as JSON.
 package main
 
 import (
 	"context"
+	"database/sql"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -38,6 +39,7 @@ var (
 	limit          = flag.Int("limit", 0, "the pool's limit, or 0 for none")
 	connectTimeout = flag.Int("connect-timeout", 0, "in seconds, or 0 for none")
 	optionsJSON    = flag.String("options", "{}", "sqlstate.Options as JSON")
+	isChecked      = flag.Bool("checked", false, "also run sqlstate.HealthCheck")
 	networkFault   = flag.String("network", "", "the network's fault: silent, closed, first-host or none")
 	warmUp         = flag.Duration("warm-up", 0, "how long to write before the fault")
 	outage         = flag.Duration("outage", 0, "how long the fault lasts")
@@ -55,7 +57,16 @@ type result struct {
 	// Resumed is when the first write succeeded that began after all failed ones. Zero means never.
 	Resumed        time.Duration
 	Failed, Opened int
+	Checks         checkResult
 }
+
+type checkResult struct {
+	FailedInARow int           // the most
+	LastFailure  time.Duration // when that check ended
+}
+
+// checkSteadily is nil with the build tag released.
+var checkSteadily func(ctx context.Context, db, checks *sql.DB) checkResult
 
 func main() {
 	flag.Parse()
@@ -80,7 +91,18 @@ func run(ctx context.Context) error {
 	awaitStart(state)
 	time.AfterFunc(*warmUp-fillLead, state.fill)
 	time.AfterFunc(*warmUp, network.fail)
+	var checks checkResult
+	var checking sync.WaitGroup
+	if *isChecked {
+		own, err := openDB(network)
+		if err != nil {
+			return err
+		}
+		checking.Go(func() { checks = checkSteadily(ctx, state.db, own) })
+	}
 	r := summarize(writeSteadily(ctx, state.State))
+	checking.Wait()
+	r.Checks = checks
 	r.Opened = int(network.opened.Load())
 	return json.NewEncoder(os.Stdout).Encode(r)
 }

@@ -19,6 +19,7 @@ import (
 // store is a State with access to its pool.
 type store struct {
 	*lookupclient.State[int]
+	db   *sql.DB // the pool, as a health check takes it
 	take func() (release func(), err error)
 }
 
@@ -45,7 +46,7 @@ func open(ctx context.Context, n *network) (*store, error) {
 		return nil, err
 	}
 	db.SetMaxOpenConns(*limit)
-	s := &store{take: func() (func(), error) {
+	s := &store{db: db, take: func() (func(), error) {
 		conn, err := db.Conn(ctx)
 		return func() { _ = conn.Close() }, err
 	}}
@@ -63,7 +64,7 @@ func openPgxPool(ctx context.Context, n *network, options sqlstate.Options) (*st
 	if err != nil {
 		return nil, err
 	}
-	s := &store{take: func() (func(), error) {
+	s := &store{db: stdlib.OpenDBFromPool(pool), take: func() (func(), error) {
 		conn, err := pool.Acquire(ctx)
 		return conn.Release, err
 	}}
@@ -77,7 +78,7 @@ func openPgxPool(ctx context.Context, n *network, options sqlstate.Options) (*st
 
 func openDB(n *network) (*sql.DB, error) {
 	switch *driver {
-	case "pgx":
+	case "pgx", "pgxpool", "wrapper":
 		config, err := pgxConfig(n)
 		if err != nil {
 			return nil, err
