@@ -2,6 +2,7 @@ package proctest
 
 import (
 	"slices"
+	"testing"
 	"syscall"
 
 	"github.com/prometheus/procfs"
@@ -43,4 +44,19 @@ func Marked(entry string) (pids []int) {
 		}
 	}
 	return pids
+}
+
+// CPUTimes returns the seconds that the machine's processors have been idle, and have been counted in all.
+func CPUTimes(t testing.TB) (idle, total float64) {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		t.Fatal(err)
+	}
+	stat, err := fs.Stat()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := stat.CPUTotal
+	idle = c.Idle + c.Iowait
+	return idle, idle + c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal
 }

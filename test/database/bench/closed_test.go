@@ -161,8 +161,7 @@ func compare(b *testing.B, services []*deployment, l load) {
 		if got, want := m.service.storedWrites(m.prefix), m.writes.Load(); got != want {
 			b.Errorf("%s: got %d stored writes, want the %d that it has acknowledged", m.service.name, got, want)
 		}
-		slices.Sort(m.rates)
-		medians[m.service.variant] = m.rates[len(m.rates)/2]
+		medians[m.service.variant] = median(m.rates)
 	}
 	b.ReportMetric(0, "ns/op")
 	for _, v := range []variant{rowLock, rowLockInTurn} {

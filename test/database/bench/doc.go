@@ -1,5 +1,5 @@
 // Package bench contains the benchmark of `make bench-app`. It compares one HTTP application on
 // berth with the stateless services that a user would write instead, on the same PostgreSQL.
-// Its only test runs that application behind a load balancer that learns the owners.
+// Its tests run that application behind a load balancer that learns the owners, and through a hand-over.
 // docs/internals/benchmarks.md has the method, and docs/performance.md the results.
 package bench

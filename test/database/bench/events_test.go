@@ -26,6 +26,8 @@ type event struct {
 	name   string
 	isCold bool // no key is active at its start
 	run    func(*openLoop)
+	// recoveryMax replaces the constant of that name, unless it is zero.
+	recoveryMax time.Duration
 }
 
 var (

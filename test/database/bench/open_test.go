@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,7 +75,7 @@ func (l *openLoop) through(e event) *timeline {
 
 	e.run(l)
 	t.eventEnd = time.Since(t.begin)
-	for !t.hasRecovered() && time.Since(t.begin) < t.eventEnd+recoveryMax {
+	for !t.hasRecovered() && time.Since(t.begin) < t.eventEnd+cmp.Or(e.recoveryMax, recoveryMax) {
 		t.residentBytes = max(t.residentBytes, l.service.residentBytes())
 		time.Sleep(250 * time.Millisecond)
 	}
@@ -94,7 +95,7 @@ func (l *openLoop) generate(ctx context.Context, requests *sync.WaitGroup, t *ti
 }
 
 // checkStored checks each key by itself. In a sum, a failed write that was stored would hide a lost one.
-func (l *openLoop) checkStored(b *testing.B) {
+func (l *openLoop) checkStored(b testing.TB) {
 	counts := l.service.storedCounts(l.prefix)
 	for key := range l.acknowledged {
 		low := l.acknowledged[key].Load()

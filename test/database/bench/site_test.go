@@ -47,8 +47,9 @@ type release struct {
 }
 
 var (
-	release070 = &release{"b74ae19b", "test/fence", []string{"current.go", "hints.go"}}
-	release090 = &release{"5da64c4f", "test/database", []string{"hints.go"}}
+	release070  = &release{"b74ae19b", "test/fence", []string{"current.go", "hints.go", "latest.go"}}
+	release090  = &release{"5da64c4f", "test/database", []string{"hints.go", "latest.go"}}
+	release0100 = &release{"e24221fa", "test/database", []string{"latest.go"}}
 )
 
 type syncSpeed int

@@ -101,6 +101,23 @@ func (p *period) isNormal() bool {
 	return allEnded && len(p.failures) == 0 && p.percentile(99) <= normalLatency
 }
 
+func (p *period) countFailures() (n int) {
+	for _, count := range p.failures {
+		n += count
+	}
+	return n
+}
+
+// countSlow returns how many requests took longer than normalLatency.
+func (p *period) countSlow() (n int) {
+	for _, latency := range p.latencies {
+		if latency > normalLatency {
+			n++
+		}
+	}
+	return n
+}
+
 func (p *period) percentile(n int) time.Duration {
 	if len(p.latencies) == 0 {
 		return 0

@@ -68,20 +68,14 @@ func newProductionService(p process, limits lookupclient.Kind) (*service.Service
 	if err != nil {
 		return nil, err
 	}
-	checks.SetMaxOpenConns(1)
-	checks.SetConnMaxLifetime(5 * time.Second)
-
 	s := newService(p, limits, carts, carts.Update)
 	s.MaxInFlight = maxInFlight
-	s.HealthCheck = func(ctx context.Context) error {
-		const probe = "UPDATE berth_state SET epoch = epoch WHERE false"
-		err := checks.PingContext(ctx)
-		if err == nil {
-			_, err = checks.ExecContext(ctx, probe)
-		} else if _, poolErr := p.db.ExecContext(ctx, probe); poolErr == nil {
-			return nil // only new connections fail, as after a change of the password
-		}
-		return err
-	}
+	s.HealthCheck = newHealthCheck(p.db, checks)
 	return s, nil
+}
+
+// newHealthCheck gives the releases without sqlstate.HealthCheck a check of the same cost. latest.go replaces it.
+var newHealthCheck = func(_, checks *sql.DB) func(context.Context) error {
+	checks.SetConnMaxLifetime(5 * time.Second)
+	return checks.PingContext
 }

@@ -3,7 +3,8 @@
 //	carts [FLAG]... VARIANT ADDRESS DATABASE [SERVER]...
 //
 // Each variant serves POST and GET at /KEY?ITEMS, and responds with the cart's count. Without
-// hints.go, the program also builds against 0.9.0, and without current.go too, against 0.7.0.
+// latest.go, the program also builds against 0.10.0; without hints.go too, against 0.9.0; and without
+// current.go as well, against 0.7.0.
 package main
 
 import (

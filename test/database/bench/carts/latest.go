@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"log"
+	"net/http"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/service"
+	"github.com/berth/berth/lookupclient/sqlstate"
+)
+
+// This file has what 0.10.0 cannot build.
+
+const handOver = 10 * time.Second
+
+func init() {
+	variants["memory"] = serveFromMemory
+	variants["hand-over"] = serveWithHandOver
+	newHealthCheck = func(db, checks *sql.DB) func(context.Context) error {
+		return sqlstate.HealthCheck(db, checks, sqlstate.Options{})
+	}
+}
+
+func serveWithHandOver(p process) error {
+	s, err := newProductionService(p, lookupclient.Kind{})
+	if err != nil {
+		return err
+	}
+	s.Member.HandOver = handOver
+	return s.Run(context.Background())
+}
+
+// serveFromMemory counts in memory, and stores a count only when its activation stops.
+func serveFromMemory(p process) error {
+	p.db.SetMaxOpenConns(16)
+	s := &service.Service{Listen: p.address, ShutdownDelay: *delay}
+	s.Client.Servers = p.servers
+	s.Member.HandOver = handOver
+	s.Host(*kind, lookupclient.Kind{
+		Serial: true,
+		Activate: func(ctx context.Context, a *lookupclient.Activation) error {
+			c := &cart{}
+			a.Value = c
+			const load = "SELECT coalesce(max(count), 0) FROM counts WHERE identity = $1"
+			return p.db.QueryRowContext(ctx, load, a.Identity.String()).Scan(&c.Count)
+		},
+		Deactivate: func(a *lookupclient.Activation, d lookupclient.Deactivation) {
+			if !d.MaySave {
+				return
+			}
+			const save = "INSERT INTO counts VALUES ($1, $2) ON CONFLICT (identity) DO UPDATE SET count = excluded.count"
+			if _, err := p.db.ExecContext(d.Context(), save, a.Identity.String(), a.Value.(*cart).Count); err != nil {
+				log.Print(err)
+			}
+		},
+	})
+	s.Handle("POST /{key}", *kind, func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
+		c := a.Value.(*cart)
+		c.change(r)
+		respond(w, *c, nil)
+	})
+	return s.Run(context.Background())
+}
