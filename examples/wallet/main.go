@@ -44,18 +44,7 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer checks.Close()
-	checks.SetMaxOpenConns(1)
-	checks.SetConnMaxLifetime(5 * time.Second)
-	check := func(ctx context.Context) error {
-		const probe = "UPDATE berth_state SET epoch = epoch WHERE false"
-		err := checks.PingContext(ctx)
-		if err == nil {
-			_, err = checks.ExecContext(ctx, probe)
-		} else if _, poolErr := db.ExecContext(ctx, probe); poolErr == nil {
-			return nil // only new connections fail, as after a change of the password
-		}
-		return err
-	}
+	check := sqlstate.HealthCheck(db, checks, sqlstate.Options{})
 
 	s, err := newService(ctx, db, check, secret)
 	if err != nil {
@@ -80,6 +69,7 @@ func newService(ctx context.Context, db *sql.DB, check func(context.Context) err
 		Metrics:       prommetrics.New(),
 	}
 	s.Member.RunDir = os.Getenv("RUN_DIR")
+	s.Member.HandOver = 10 * time.Second
 	kind := lookupclient.Kind{IdleTimeout: 10 * time.Minute, HandlerTimeout: 30 * time.Second}
 	kind.AlarmTimeout = kind.HandlerTimeout / 2 // so that a long outbox is not taken for a stuck handler
 

@@ -111,8 +111,6 @@ func SaveOnStop(kind *lookupclient.Kind) {
 // LimitLoad is in docs/service.md.
 func LimitLoad(s *service.Service) {
 	s.MaxInFlight = 1000 // about what one process completes in a second
-
-	s.Member.LeaveRate = 200 // identities a second
 }
 
 // SkipTheHop is in docs/service.md.
