@@ -125,6 +125,7 @@ func (s *scripts) testStartErrors(t *testing.T) {
 	absent := freeport.Address(t)
 	for want, change := range map[string]func(*protoactor.Config){
 		"at least 1ms":              func(c *protoactor.Config) { c.StopTimeout = 10 },
+		"cannot be handed over":     func(c *protoactor.Config) { c.Member.HandOver = time.Second },
 		"a name is an ASCII":        func(c *protoactor.Config) { c.Member.Name = "a b" },
 		"remote.WithAdvertisedHost": func(*protoactor.Config) {},
 		absent:                      func(c *protoactor.Config) { c.Client.Servers, c.StartTimeout = []string{absent}, time.Second },

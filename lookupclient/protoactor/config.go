@@ -20,7 +20,7 @@ type Config struct {
 	// be turned off. Logger defaults to the actor system's.
 	Client lookupclient.Config
 	// Member configures the process as a member of berth. Name defaults to the actor system's
-	// address, as in 10.0.0.5-8090. Address, Kinds and NoRejoin are ignored.
+	// address, as in 10.0.0.5-8090. Address, Kinds and NoRejoin are ignored. HandOver must be zero.
 	Member lookupclient.MemberConfig
 	// StartTimeout is how long StartMember and StartClient wait for berth. Default: 30s.
 	StartTimeout time.Duration
@@ -47,6 +47,9 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	if shortest := min(c.StartTimeout, c.StopTimeout, c.LeaveTimeout); shortest < time.Millisecond {
 		return fmt.Errorf("invalid timeout %v: StartTimeout, StopTimeout and LeaveTimeout must be zero, or at least 1ms", shortest)
+	}
+	if c.Member.HandOver != 0 { // messages bypass Member.Do, so no grain would count as busy
+		return fmt.Errorf("invalid Member.HandOver %v: grains cannot be handed over, so it must be zero", c.Member.HandOver)
 	}
 	return nil
 }
