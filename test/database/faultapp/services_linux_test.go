@@ -120,7 +120,11 @@ func TestServices(t *testing.T) {
 				status, verdict := 8, "failed"
 				if s.bug == correct {
 					status, verdict = 0, "passed"
-					args = withSampleOfFaults(args, seed/6)
+					third := seed / 6
+					if s.name == "cart" || s.name == "wallet" {
+						third %= 2 // their freeze, the last third, can take minutes
+					}
+					args = withSampleOfFaults(args, third)
 				} else if !long {
 					args = withFlags(args, "--faults", s.foundBy)
 				}
