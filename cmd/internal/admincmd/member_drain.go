@@ -1,7 +1,6 @@
 package admincmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,8 +59,8 @@ func undrainCommand(a *cli.App) *cobra.Command {
 }
 
 func (cmd *drainCmd) command(name, short string) *cobra.Command {
-	c := cli.NewCommand(name+" [NAME]", short, cobra.MaximumNArgs(1), func(ctx context.Context, args []string) error {
-		if err := cmp.Or(cmd.selector.checkArgs(args), cmd.selector.checkKeys()); err != nil {
+	c := cli.NewCommand(name+" [NAME]", short, cmd.checkArgs, func(ctx context.Context, args []string) error {
+		if err := cmd.selector.checkKeys(); err != nil {
 			return err
 		}
 		return cmd.WithClient(func(c *lookupclient.Client) error {
@@ -74,6 +73,14 @@ func (cmd *drainCmd) command(name, short string) *cobra.Command {
 	cmd.selector.addTo(c.Flags())
 	cmd.AddClientFlags(c)
 	return c
+}
+
+// checkArgs fails with cobra's kind of error, which has the reason INVALID_ARGUMENT. Scripts match that.
+func (cmd *drainCmd) checkArgs(c *cobra.Command, args []string) error {
+	if err := cmd.selector.checkArgs(args); err != nil {
+		return errors.New(err.Error())
+	}
+	return cobra.MaximumNArgs(1)(c, args)
 }
 
 // drainByName starts or ends one drain, waits if it should, and prints the last state that it saw.

@@ -53,7 +53,7 @@ identities and locks, use berth lookup --history or berth watch.
 If the server lacks some events, the command fetches them from the other servers. A warning on
 standard error names each period of which no server has all events. The exit status is still 0.`
 	c.Example = `  berth events
-  berth events --since 2d --kind cart
+  berth events --since 2d --kind cart   # the changes of its settings
   berth events --member web-1 --type member-joined,member-expired -o jsonl`
 	flags := c.Flags()
 	flags.DurationVar(&since, "since", time.Hour, "how far to look back; 0 lists all retained events")
