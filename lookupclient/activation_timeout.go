@@ -132,9 +132,9 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 		t.schedule(routing.StreamGrace)
 	case t.stage == stageCanceled:
 		t.stage = stageCut
-		go t.transfer.Cut()
+		go t.transfer.Cut(t.mayKeepSending())
 		t.schedule(returnTime)
-	case t.stage == stageCut && t.transfer.IsFlowing(returnTime) && !a.hasQueuedRequests():
+	case t.stage == stageCut && t.mayKeepSending():
 		t.schedule(routing.StreamGrace) // a crash could lose data, and would help no other request
 	case t.stage == stageCut && t.transfer.ForceCut():
 		t.schedule(returnTime)
@@ -145,4 +145,10 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 		return "handler timed out"
 	}
 	return ""
+}
+
+// mayKeepSending reports whether the request is a download that makes progress, and delays no other.
+func (t *handlerTimer) mayKeepSending() bool {
+	a := t.request.activation
+	return a.isFlowing(t.transfer) && !a.hasQueuedRequests()
 }

@@ -106,7 +106,7 @@ func (c *streamScope) MayContinue() bool                  { return c.stream.mayC
 func (c *streamScope) ForceCut() bool                     { return false }
 func (c *streamScope) IsFlowing(time.Duration) bool       { return false }
 
-func (c *streamScope) Cut() {
+func (c *streamScope) Cut(bool) {
 	c.stream.ended.Store(true)
 	c.stream.stopWaiting()
 }

@@ -2,7 +2,6 @@ package httproute
 
 import (
 	"io"
-	"net/http"
 	"os"
 	"time"
 )
@@ -10,59 +9,13 @@ import (
 // This file follows the progress of a long write, so that a download is judged by its client, and not by
 // how its handler writes it.
 
-// writeRenewal lets each part of a write have its own writeGrace. That applies only after Kind.HandlerTimeout.
-// In a stop the whole write has one, because the save must wait for the handler.
-type writeRenewal struct {
-	isAllowed    bool
-	wasUsed      bool
-	awaitsSource bool // the write is a copy, and waits for its source instead of the client
-}
-
 // recordProgress records that the client has taken a part of the current write.
 func (x *exchange) recordProgress() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.renewal.awaitsSource = false
 	if x.in.Context().Err() == nil { // net/http also cancels it if a write fails
 		x.flowedAt = time.Now()
 	}
-	if x.mayRenew() {
-		x.renewal.wasUsed = true
-		x.limitWrite()
-	}
-}
-
-// recordSourceRead records that a copy has begun to wait for its source.
-func (x *exchange) recordSourceRead() {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.renewal.awaitsSource = true
-	x.suspendLimit()
-}
-
-// mayRenew reports whether the limit of a write can be extended. The caller holds mu.
-func (x *exchange) mayRenew() bool {
-	return x.renewal.isAllowed && !x.isStream() && !x.isHidden
-}
-
-// suspendLimit removes the deadline while nothing waits for the client. An HTTP/2 server would reset the
-// stream even between two writes. The caller holds mu.
-func (x *exchange) suspendLimit() {
-	if x.in.ProtoMajor == 2 && x.mayRenew() {
-		x.renewal.wasUsed = true
-		_ = http.NewResponseController(x.w).SetWriteDeadline(time.Time{})
-	}
-}
-
-// endRenewals gives the current write a last writeGrace, and reports whether it could have had more. The
-// caller holds mu.
-func (x *exchange) endRenewals() bool {
-	wasUsed := x.renewal.wasUsed
-	x.renewal.isAllowed, x.renewal.wasUsed = false, false
-	if wasUsed {
-		x.limitWrite()
-	}
-	return wasUsed
 }
 
 // copyToClient is like [io.Copy] to the server's writer, but records the progress.
@@ -107,7 +60,6 @@ type progressReader struct {
 }
 
 func (r progressReader) Read(p []byte) (int, error) {
-	r.exchange.recordSourceRead()
 	defer r.exchange.recordProgress()
 	return r.source.Read(p)
 }

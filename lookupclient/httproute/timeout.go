@@ -30,7 +30,7 @@ func (x *exchange) MayContinue() bool {
 }
 
 // Cut implements [route.Transfer]. A handler that has not begun its response can still send one.
-func (x *exchange) Cut() {
+func (x *exchange) Cut(sparesDownload bool) {
 	x.mu.Lock()
 	upgraded := x.upgraded
 	x.mu.Unlock()
@@ -38,15 +38,23 @@ func (x *exchange) Cut() {
 		upgraded.isCut.Store(true)
 		_ = upgraded.Close()
 	}
-	x.interrupt(lookupclient.ErrHandlerTimeout)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.isSpared = sparesDownload && x.interruption == nil && !x.isStream() && !x.detached
+	x.interruptLocked(lookupclient.ErrHandlerTimeout)
 }
 
 // ForceCut implements [route.Transfer].
 func (x *exchange) ForceCut() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.endRenewals() {
-		return true
+	if x.isSpared {
+		x.isSpared = false
+		x.limitWrite()
+		// Over HTTP/2, the deadline also ends a download that pauses between two writes.
+		if !x.isHidden && (x.writing > 0 || x.in.ProtoMajor == 2) {
+			return true
+		}
 	}
 	isBlocked := x.writing > 0 && x.isHidden
 	if !isBlocked || x.isForced || !route.HasServerWriter(x.in.Context()) {

@@ -25,7 +25,8 @@ var album = make([]byte, 20<<20)
 
 const (
 	albumStep  = 128 << 10
-	albumPause = 200 * time.Millisecond // after each step
+	albumPause = 400 * time.Millisecond // after each step; a write that is cut may block for less
+	pageTime   = 1400 * time.Millisecond
 )
 
 // albumStyles are the ways in which a handler can send the album, which is also in a file.
@@ -37,18 +38,20 @@ var albumStyles = map[string]func(w http.ResponseWriter, req *http.Request, file
 			}
 		}
 	},
-	"one Write":   func(w http.ResponseWriter, _ *http.Request, _ string) { _, _ = w.Write(album) },
-	"WriteString": func(w http.ResponseWriter, _ *http.Request, _ string) { _, _ = io.WriteString(w, string(album)) },
+	"one Write": func(w http.ResponseWriter, _ *http.Request, _ string) { _, _ = w.Write(album) },
+	"WriteString": func(w http.ResponseWriter, _ *http.Request, _ string) {
+		_, _ = io.WriteString(w, strings.Repeat("x", len(album)))
+	},
 	"ServeContent": func(w http.ResponseWriter, req *http.Request, _ string) {
 		http.ServeContent(w, req, "album.zip", time.Time{}, bytes.NewReader(album))
 	},
 	"ServeFile": func(w http.ResponseWriter, req *http.Request, file string) { http.ServeFile(w, req, file) },
 	"pauses": func(w http.ResponseWriter, _ *http.Request, _ string) {
-		for part := range slices.Chunk(album, 5*albumStep) {
+		for part := range slices.Chunk(album, 3*albumStep) {
 			if _, err := w.Write(part); err != nil {
 				return
 			}
-			time.Sleep(7 * albumPause)
+			time.Sleep(pageTime)
 		}
 	},
 	"slow source": func(w http.ResponseWriter, _ *http.Request, _ string) {
@@ -60,9 +63,9 @@ var albumStyles = map[string]func(w http.ResponseWriter, req *http.Request, file
 type slowSource struct{ sincePause int }
 
 func (s *slowSource) Read(p []byte) (int, error) {
-	if s.sincePause += len(p); s.sincePause > 5*albumStep {
+	if s.sincePause += len(p); s.sincePause > 3*albumStep {
 		s.sincePause = 0
-		time.Sleep(7 * albumPause)
+		time.Sleep(pageTime)
 	}
 	return len(p), nil
 }
