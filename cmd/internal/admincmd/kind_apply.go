@@ -72,8 +72,7 @@ the file's order. If a server rejects one, the command stops, and prints the kin
 A kind cannot be deleted, so check the names with --dry-run. It prints the same, and needs only the
 role reader. It does not check permissions or feature levels. With -o json, the field changed is
 true if the file changes anything.`, kindFileMiBMax)
-	c.Example = `  berth kind list -o json > kinds.json
-  berth kind apply kinds.json --dry-run
+	c.Example = `  berth kind apply kinds.json --dry-run
   berth kind apply kinds.json`
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "print the changes, and make none")
 	cmd.AddClientFlags(c)
