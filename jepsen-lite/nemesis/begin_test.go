@@ -383,7 +383,7 @@ func TestBegin_BadReadVariants(t *testing.T) {
 }
 
 // readFiles covers every file in a data directory except LOCK, which a server reads only to name
-// the process that holds it.
+// the process that holds it, and events, without which a server starts as usual.
 func TestReadFiles_MatchDataDir(t *testing.T) {
 	files := []string{""}
 	synctest.Test(t, func(t *testing.T) {
@@ -392,7 +392,8 @@ func TestReadFiles_MatchDataDir(t *testing.T) {
 		c.Leader(nil)
 		time.Sleep(time.Minute)
 		if err := filepath.WalkDir(c.Servers[0].Dir, func(path string, d fs.DirEntry, err error) error {
-			if err == nil && !d.IsDir() && d.Name() != "LOCK" && !slices.Contains(files, d.Name()) {
+			isNeeded := err == nil && !d.IsDir() && d.Name() != "LOCK" && d.Name() != "events"
+			if isNeeded && !slices.Contains(files, d.Name()) {
 				files = append(files, d.Name())
 			}
 			return err

@@ -24,7 +24,7 @@ func TestWrite_App(t *testing.T) {
 	}
 	for _, want := range []string{
 		"The service lost a write", "write 2 was acknowledged", "the held statement arrives", "&lt;script&gt;stale",
-		"#fencing-at-the-resource", "berth fault app --faults partition", "a key came back", "no statement came", "not run",
+		"#rules-for-your-own-store", "berth fault app --faults partition", "a key came back", "no statement came", "not run",
 	} {
 		if !strings.Contains(page.String(), want) {
 			t.Errorf("the page lacks %q", want)

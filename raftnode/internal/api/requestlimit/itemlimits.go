@@ -25,8 +25,8 @@ var callLimit = itemLimit{maxItems: apiv1.BatchMax, noun: "calls", scope: " in o
 
 var heldLimit = itemLimit{maxItems: apimsg.HeldMax, noun: "activations in one message"}
 
-// itemLimits has the repeated fields of all requests and stream messages. The one exception is
-// WatchRequest.types, which may repeat a type any number of times and takes four bytes for each.
+// itemLimits has the repeated fields of all requests and stream messages. The exceptions are the
+// types of a watch and of ListEvents, which may repeat a type any number of times and take four bytes for each.
 var itemLimits = map[protoreflect.FullName]itemLimit{
 	"berth.v1.BatchLookupRequest.identities":    {maxItems: apiv1.BatchMax, noun: "identities", scope: " in one batch"},
 	"berth.v1.BatchPlaceRequest.identities":     {maxItems: apiv1.BatchMax, noun: "identities", scope: " in one batch"},

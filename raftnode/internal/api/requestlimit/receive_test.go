@@ -82,7 +82,7 @@ func TestCodec_ItemLimits(t *testing.T) {
 				name := path[len(path)-1].FullName()
 				limit, ok := itemLimits[name]
 				if !ok {
-					if name != "berth.v1.WatchRequest.types" {
+					if name != "berth.v1.WatchRequest.types" && name != "berth.v1.ListEventsRequest.types" {
 						t.Errorf("%s has no limit", name)
 					}
 					return

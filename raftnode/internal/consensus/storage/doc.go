@@ -4,6 +4,7 @@
 //	server.json      the server's name and cluster (Identity)
 //	addresses.json   the last known addresses of the other servers, as a hint for discovery
 //	founding-level   the feature level of the version that formed the cluster
+//	events           past events of members, kinds and leaders; a server can do without it
 //	last-backup      when the server last sent a backup
 //	last-hosted      when a member of each kind last ended
 //	LOCK             locked by the process that uses the directory; contains its PID
