@@ -2,8 +2,8 @@ package proctest
 
 import (
 	"slices"
-	"testing"
 	"syscall"
+	"testing"
 
 	"github.com/prometheus/procfs"
 )

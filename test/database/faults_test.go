@@ -173,7 +173,9 @@ func (r faultRow) violations(f fault) (found []string) {
 	for _, c := range r {
 		if c.version.isChecked() { // it has more connections than the releases
 			found = append(found, c.checkViolations(f)...)
-			isBetter := func(tree *cell) bool { return tree.version.name == "tree" && (c.resumesLaterThan(tree) || c.failsMoreThan(tree)) }
+			isBetter := func(tree *cell) bool {
+				return tree.version.name == "tree" && (c.resumesLaterThan(tree) || c.failsMoreThan(tree))
+			}
 			if slices.ContainsFunc(r, isBetter) {
 				found = append(found, "the writes do worse with the check")
 			}
