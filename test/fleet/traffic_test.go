@@ -312,6 +312,7 @@ func (s *traffic) use(ids []placement.Identity) {
 		calls.Go(func() { s.request(id, 0) })
 	}
 	calls.Wait()
+	synctest.Wait() // Run records the owner, and may begin after the first request has ended
 }
 
 // warm makes identities busy.
