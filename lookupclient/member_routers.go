@@ -19,6 +19,11 @@ type routerHost struct{ m *Member }
 
 func (h routerHost) IsSerial(kind string) bool { return h.m.config.Kinds[kind].Serial }
 
+func (h routerHost) NeedsProgress(kind string) bool {
+	k := h.m.config.Kinds[kind]
+	return k.HandlerTimeout != 0 || k.Deactivate != nil
+}
+
 func (h routerHost) QueueTimeout(kind string) time.Duration {
 	return cmp.Or(h.m.config.Kinds[kind].QueueTimeout, defaultQueueTimeout)
 }

@@ -75,7 +75,7 @@ func (o *output) Write(p []byte) (int, error) {
 
 // writeDirectly splits only a long write, and none that the server would reject whole.
 func (o *output) writeDirectly(p []byte) (int, error) {
-	if len(p) > paceBytes && int64(len(p)) <= declaredLength(o.w.Header()) {
+	if o.exchange.splitsWrite(len(p)) && int64(len(p)) <= declaredLength(o.w.Header()) {
 		return o.pass(p)
 	}
 	return o.w.Write(p)

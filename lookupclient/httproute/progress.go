@@ -9,6 +9,9 @@ import (
 // This file follows the progress of a long write, so that a download is judged by its client, and not by
 // how its handler writes it.
 
+// splitsWrite reports whether a write of n bytes must go in parts. That costs system calls, and middleware sees it.
+func (x *exchange) splitsWrite(n int) bool { return x.needsProgress && n > paceBytes }
+
 // recordProgress records that the client has taken a part of the current write.
 func (x *exchange) recordProgress() {
 	x.mu.Lock()
@@ -20,6 +23,9 @@ func (x *exchange) recordProgress() {
 
 // copyToClient is like [io.Copy] to the server's writer, but records the progress.
 func (x *exchange) copyToClient(source io.Reader) (int64, error) {
+	if !x.needsProgress {
+		return io.Copy(x.w, source)
+	}
 	limited, ok := source.(*io.LimitedReader)
 	if !ok {
 		limited = &io.LimitedReader{R: source, N: noLimit}

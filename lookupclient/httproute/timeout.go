@@ -48,14 +48,33 @@ func (x *exchange) Cut(sparesDownload bool) {
 func (x *exchange) ForceCut() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.isSpared {
-		x.isSpared = false
-		x.limitWrite()
-		// Over HTTP/2, the deadline also ends a download that pauses between two writes.
-		if !x.isHidden && (x.writing > 0 || x.in.ProtoMajor == 2) {
-			return true
-		}
+	return x.limitSparedWrite() || x.limitHiddenWrite() || x.refuseSlowWrites()
+}
+
+// limitSparedWrite ends the exemption of a download, and reports whether that ends it. The caller holds mu.
+func (x *exchange) limitSparedWrite() bool {
+	if !x.isSpared {
+		return false
 	}
+	x.isSpared = false
+	x.limitWrite()
+	// Over HTTP/2, the deadline also ends a download that pauses between two writes.
+	return !x.isHidden && (x.writing > 0 || x.in.ProtoMajor == 2)
+}
+
+// refuseSlowWrites makes the next write to a slow client fail, and reports whether that is new. Such a download
+// is late because of its client, even if it is just between two writes. The caller holds mu.
+func (x *exchange) refuseSlowWrites() bool {
+	isUnreachable := x.isHidden && !route.HasServerWriter(x.in.Context())
+	if !x.isSlow || x.refusesWrites || isUnreachable {
+		return false
+	}
+	x.refusesWrites = true
+	return true
+}
+
+// limitHiddenWrite limits a blocked write behind middleware, and reports whether there is one. The caller holds mu.
+func (x *exchange) limitHiddenWrite() bool {
 	isBlocked := x.writing > 0 && x.isHidden
 	if !isBlocked || x.isForced || !route.HasServerWriter(x.in.Context()) {
 		return false

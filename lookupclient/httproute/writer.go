@@ -32,7 +32,7 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 }
 
 func (w *responseWriter) WriteString(s string) (int, error) {
-	if !w.exchange.response.isDirect() || len(s) > paceBytes {
+	if !w.exchange.response.isDirect() || w.exchange.splitsWrite(len(s)) {
 		return w.Write([]byte(s))
 	}
 	if err := w.exchange.beginWrite(); err != nil {

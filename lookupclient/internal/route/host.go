@@ -11,6 +11,8 @@ import (
 type Host interface {
 	// IsSerial reports whether the member hosts the kind, and its requests take turns.
 	IsSerial(kind string) bool
+	// NeedsProgress reports whether the member may cut the kind's downloads unless they make progress.
+	NeedsProgress(kind string) bool
 	// QueueTimeout returns how long a request of the kind may wait for its turn.
 	QueueTimeout(kind string) time.Duration
 	// HasQueue reports whether a request waits for the turn of a serial activation.

@@ -54,6 +54,15 @@ var albumStyles = map[string]func(w http.ResponseWriter, req *http.Request, file
 			time.Sleep(pageTime)
 		}
 	},
+	"flushed pages": func(w http.ResponseWriter, _ *http.Request, _ string) {
+		for part := range slices.Chunk(album, 8*albumStep) {
+			if _, err := w.Write(part); err != nil {
+				return
+			}
+			_ = http.NewResponseController(w).Flush()
+			time.Sleep(pageTime)
+		}
+	},
 	"slow source": func(w http.ResponseWriter, _ *http.Request, _ string) {
 		_, _ = io.Copy(w, io.LimitReader(&slowSource{}, int64(len(album))))
 	},
@@ -213,6 +222,58 @@ func TestHandlerTimeout_LongWriteYieldsItsTurn(t *testing.T) {
 		got := a.sendTo("w1", http.MethodPost, albumPath("one Write"), nil)
 		if stops := a.saves.Load() + a.losses.Load(); got != "200 " || stops != 0 {
 			t.Errorf("got %q after %d stops, want 200, and no stop", got, stops)
+		}
+	})
+}
+
+// The request arrives long after the timeout, at any point between the handler's slow writes and its pauses.
+func TestHandlerTimeout_SlowDownloadYieldsBetweenWrites(t *testing.T) {
+	forEachDownload(t, func(t *testing.T, middleware string, isHTTP2 bool) {
+		kind := lookupclient.Kind{HandlerTimeout: smallTimeout, Serial: true, QueueTimeout: time.Minute}
+		a := startAlbumService(t, kind, middleware, "")
+		for i := range 6 {
+			body := a.open("flushed pages", isHTTP2)
+			a.tasks.Go(func() { readAlbum(body) })
+			time.Sleep(smallTimeout + 4*smallStopTimeout + time.Duration(i)*pageTime/2)
+			got := a.sendTo("w1", http.MethodPost, albumPath("flushed pages"), nil)
+			if losses := a.losses.Swap(0); got != "200 " || losses != 0 {
+				t.Errorf("round %d: got %q after %d crashes, want 200, and none", i, got, losses)
+			}
+		}
+	})
+}
+
+// countingWriter counts the writes that reach it.
+type countingWriter struct {
+	http.ResponseWriter
+	writes *atomic.Int64
+}
+
+func (w countingWriter) Write(p []byte) (int, error) {
+	w.writes.Add(1)
+	return w.ResponseWriter.Write(p)
+}
+
+// Without HandlerTimeout or Deactivate, nothing depends on a download's progress.
+func TestDownload_PlainKindWritesInOnePiece(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var writes atomic.Int64
+		a := &albumService{fleet: newFleet(t, false)}
+		a.configure = func(s *service.Service) {
+			s.OnArrival = func(next http.Handler) http.Handler {
+				return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { next.ServeHTTP(countingWriter{w, &writes}, req) })
+			}
+			s.Host("album", lookupclient.Kind{})
+			s.Handle("GET /albums/{key}", "album", func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
+				albumStyles[a.Identity.Key](w, req, "")
+			})
+		}
+		a.start("w1")
+		for _, style := range []string{"one Write", "WriteString"} {
+			isComplete := readAlbum(a.open(style, false))
+			if n := writes.Swap(0); n != 1 || !isComplete {
+				t.Errorf("%s: got %d writes (complete: %t), want one", style, n, isComplete)
+			}
 		}
 	})
 }
