@@ -151,6 +151,9 @@ func (a *Activation) callRun() {
 // deactivate calls Kind.Deactivate, and recovers a panic.
 func (a *Activation) deactivate(ctx context.Context) {
 	defer a.crashOnPanic()
+	if saves := a.kind.saves; saves != nil {
+		defer saves.recordSave(time.Now())
+	}
 	d := Deactivation{Cause: a.stopCause(), LeaseHeld: ctx.Err() == nil, ctx: ctx}
 	d.MaySave = d.LeaseHeld && !isCrash(d.Cause)
 	a.kind.Deactivate(a, d)

@@ -55,7 +55,9 @@ type MemberConfig struct {
 	// An identity is busy if it has a subscriber, or was used twice in the last minute, a second apart.
 	// Kinds that have a capacity, prefer local members or settle on placement are not handed over.
 	// Leave stops the rest as usual. It does so early if the cluster or the other members are in trouble,
-	// or if the remaining calls of [Kind.Deactivate] would need over a third of the lease.
+	// or if the remaining calls of [Kind.Deactivate] would need over a third of the lease, with the handlers
+	// that they wait for. It judges that by recent calls. If the servers fail during a hand-over, a
+	// handler and save that unexpectedly need over half of the lease can lose their unsaved state.
 	HandOver time.Duration
 	// Load, if not nil, returns how busy the member is, for the kinds that the leader rebalances.
 	// All members must use the same unit, such as requests per second or bytes of state. The default
@@ -196,12 +198,11 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	x.ctx, x.cancel = context.WithCancelCause(ctxlog.With(context.Background(), c.loggerOrDefault))
 	x.deadlocks = deadlock.NewReporter(x.ctx, apiv1.NewMembersClient(c.conn))
 	x.loop = newMemberLoop(x)
-	kinds := config.Kinds
+	x.table = newActivationTable(newActivationHost(x, x.loop.alarms), config.Kinds, x.loop.send)
 	if config.HandOver != 0 {
 		x.loop.handOver = &handOver{loop: x.loop}
-		kinds = x.loop.handOver.saves.measure(kinds)
+		x.table.measureSaves()
 	}
-	x.table = newActivationTable(newActivationHost(x, x.loop.alarms), kinds, x.loop.send)
 	x.loop.table = x.table
 	x.table.reports.DelayEnd = x.loop.alarms.hasOpenResult
 	x.loop.recorder = recorder

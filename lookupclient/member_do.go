@@ -152,6 +152,9 @@ func (a *Activation) serve(ctx context.Context, mode requestMode, handler func(c
 		return err
 	}
 	defer a.finish(r)
+	if saves := a.kind.saves; saves != nil && mode != modeSubscriber { // a stop cancels a subscriber
+		defer saves.recordHandler(time.Now())
+	}
 	transfer, _ := ctx.(routing.Transfer)
 	r.timeout = startTransferTimer(r, transfer)
 	defer r.timeout.stop()

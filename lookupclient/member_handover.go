@@ -36,7 +36,7 @@ const (
 	handOverTimeout     handOverEnd = "timeout"     // HandOver has passed
 	handOverDeadline    handOverEnd = "deadline"    // the stops need the rest of Leave's time
 	handOverInterrupted handOverEnd = "interrupted" // by EndLinger, Close or the context of Leave
-	handOverNoLeader    handOverEnd = "no_leader"   // the stream is down, or half of the lease has passed
+	handOverNoLeader    handOverEnd = "no_leader"   // the stream is down, the cordon is late, or half of the lease has passed
 	handOverSlowSaves   handOverEnd = "slow_saves"  // the remaining saves would not fit into half of the lease
 	handOverNoMember    handOverEnd = "no_member"   // no other member takes one of the kinds
 	handOverFailed      handOverEnd = "failed"      // a wave was too slow, or was not placed
@@ -45,12 +45,12 @@ const (
 // handOver is the state of a member's hand-over. The member's loop owns it, and calls step after each
 // event, so nothing polls for a release. Calls to the cluster run beside the loop, and post their results.
 type handOver struct {
-	loop  *memberLoop
-	saves saveTimes
+	loop *memberLoop
 
-	ctx    context.Context // of the calls to the cluster; nil until the hand-over begins
-	cancel context.CancelFunc
-	until  time.Time
+	ctx      context.Context // of the calls to the cluster; nil until the hand-over begins
+	cancel   context.CancelFunc
+	until    time.Time
+	hasSaves bool // an activation's kind has a Deactivate
 
 	rest       []waveEntry     // for the next waves
 	samples    int             // how many of them the first wave takes in any case, unless there is a LeaveRate
@@ -104,7 +104,7 @@ func (h *handOver) begin() {
 	h.until = l.linger.until.Add(l.m.config.HandOver)
 	h.total = l.table.counts().activations
 	h.rest, h.samples = chooseActivations(l.table, l.m.config.Now())
-	h.saves.begin(l.table)
+	h.hasSaves = l.table.countUnsaved()
 }
 
 // whyEnd returns why the hand-over must not go on, or "".
@@ -113,11 +113,11 @@ func (h *handOver) whyEnd(now time.Time) handOverEnd {
 	hasBegun := h.ctx != nil
 	betweenWaves := hasBegun && h.wave == nil && !now.Before(h.nextWaveAt)
 	activations := l.table.counts().activations
-	saving := h.saves.estimate(l.m.config.LeaveRate, activations)
+	saving := l.table.estimateSaves(l.m.config.LeaveRate)
 	switch {
 	case l.isLingerInterrupted() || l.m.ctx.Err() != nil:
 		return handOverInterrupted
-	case l.stream == nil || l.incarnation.Remaining() <= l.ttl/2:
+	case l.stream == nil || l.incarnation.Remaining() <= l.ttl/2 || h.isCordonLate(now):
 		return handOverNoLeader
 	case errors.Is(h.failure, ErrNoMember):
 		return handOverNoMember
@@ -133,6 +133,14 @@ func (h *handOver) whyEnd(now time.Time) handOverEnd {
 		return handOverTimeout
 	}
 	return ""
+}
+
+// isCordonLate reports whether the servers seem to have gone just before the member, as they do if a whole
+// site shuts down. The lease is then running out, and the saves need all of it.
+func (h *handOver) isCordonLate(now time.Time) bool {
+	g := h.loop.linger
+	isAwaited := !g.cordoned && !g.requested.IsZero()
+	return h.hasSaves && isAwaited && now.Sub(g.requested) >= h.loop.ttl/20
 }
 
 func (h *handOver) isWaveLate(now time.Time) bool {

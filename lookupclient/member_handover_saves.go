@@ -1,7 +1,6 @@
 package lookupclient
 
 import (
-	"maps"
 	"sync"
 	"time"
 )
@@ -9,72 +8,124 @@ import (
 // This file estimates how long the saves will take that a hand-over postpones. Kind.Deactivate may save
 // only while the lease lasts, and the servers can go away at any moment.
 
-// saveTimes measures the calls of Kind.Deactivate during a hand-over. It is safe for concurrent use.
+// saveTimes measures what a kind's activations need in order to save: their running handlers must
+// return, and then Kind.Deactivate. It is safe for concurrent use.
 type saveTimes struct {
-	mu    sync.Mutex
-	kinds map[string]*kindSaves // those with a Deactivate; empty until the hand-over begins
+	longestHandler, longestSave recentMaximum
+
+	mu        sync.Mutex
+	remaining int // activations that have yet to save; zero or less until the hand-over begins
+	calls     int // of Deactivate, since then
+	took      time.Duration
 }
 
-type kindSaves struct {
-	slots       int // Kind.MaxActivating
-	activations int // at the beginning of the hand-over
-	calls       int // that have returned since
-	took        time.Duration
-}
+func (s *saveTimes) recordHandler(began time.Time) { s.longestHandler.add(time.Since(began)) }
 
-// measure returns a copy of kinds whose calls of Deactivate are measured.
-func (s *saveTimes) measure(kinds map[string]Kind) map[string]Kind {
-	measured := maps.Clone(kinds)
-	for name, k := range kinds {
-		if deactivate := k.Deactivate; deactivate != nil {
-			k.Deactivate = func(a *Activation, d Deactivation) {
-				defer s.record(name, time.Now())
-				deactivate(a, d)
-			}
-			measured[name] = k
-		}
-	}
-	return measured
-}
-
-func (s *saveTimes) record(kind string, began time.Time) {
+func (s *saveTimes) recordSave(began time.Time) {
+	took := time.Since(began)
+	s.longestSave.add(took)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if k := s.kinds[kind]; k != nil {
-		k.calls++
-		k.took += time.Since(began)
-	}
+	s.remaining--
+	s.calls++
+	s.took += took
 }
 
-// begin counts the activations that have yet to save. Only the member's loop may call it.
-func (s *saveTimes) begin(t *activationTable) {
-	kinds := map[string]*kindSaves{}
-	for id, a := range t.activations {
-		if a.kind.Deactivate == nil {
-			continue
-		}
-		if kinds[id.Kind] == nil {
-			kinds[id.Kind] = &kindSaves{slots: a.kind.MaxActivating}
-		}
-		kinds[id.Kind].activations++
-	}
+// begin starts to measure the saves of a hand-over.
+func (s *saveTimes) begin(activations int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.kinds = kinds
+	s.remaining, s.calls, s.took = activations, 0, 0
 }
 
-// estimate returns how long Leave would need until the last save, if it began to stop n activations now.
+// estimate returns the time until the last save, if the stops began now and were spread over paced.
 //
-// 1,000 saves of 20ms in 64 slots need 16 rounds, or 320ms. Kinds save side by side. The estimate is
-// half as much again, because a database is slower under the full load.
-func (s *saveTimes) estimate(leaveRate uint32, n int) time.Duration {
+// 1,000 saves of 20ms in 64 slots need 16 rounds, or 320ms. The last one may be the slowest, and may
+// first wait for the slowest handler.
+func (s *saveTimes) estimate(slots int, paced time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.remaining <= 0 {
+		return 0
+	}
+	mean := s.took / time.Duration(max(1, s.calls))
+	rounds := time.Duration(ceilDiv(s.remaining, slots))
+	lastBegins := max((rounds-1)*mean, paced)
+	return lastBegins + s.longestHandler.get() + max(mean, s.longestSave.get())
+}
+
+// measureSaves starts to measure the kinds that have a Deactivate. No activation may exist yet.
+func (t *activationTable) measureSaves() {
+	for _, k := range t.kinds {
+		if k.Deactivate != nil {
+			k.saves = &saveTimes{}
+		}
+	}
+}
+
+// countUnsaved tells each measured kind how many activations it has, and reports whether there are any.
+func (t *activationTable) countUnsaved() bool {
+	counts := map[*saveTimes]int{}
+	for _, a := range t.activations {
+		if a.kind.saves != nil {
+			counts[a.kind.saves]++
+		}
+	}
+	for saves, n := range counts {
+		saves.begin(n)
+	}
+	return len(counts) > 0
+}
+
+// estimateSaves returns how long Leave would need until the last save, or zero if nothing has to save.
+// Kinds save side by side. The estimate is half as much again, because a database is slower under the full load.
+func (t *activationTable) estimateSaves(leaveRate uint32) time.Duration {
+	paced := pacing(t.counts().activations, leaveRate)
 	var longest time.Duration
-	for _, k := range s.kinds {
-		rounds := ceilDiv(max(0, k.activations-k.calls), k.slots)
-		mean := k.took / time.Duration(max(1, k.calls))
-		longest = max(longest, time.Duration(rounds)*mean, pacing(n, leaveRate))
+	for _, k := range t.kinds {
+		if k.saves != nil {
+			longest = max(longest, k.saves.estimate(k.MaxActivating, paced))
+		}
 	}
 	return longest * 3 / 2
+}
+
+const (
+	// A recentMaximum forgets a duration after one or two periods, so that an old incident prevents no hand-over.
+	maximumPeriod = 10 * time.Minute
+	// negligibleDuration keeps most requests from taking the mutex of a recentMaximum.
+	negligibleDuration = 50 * time.Millisecond
+)
+
+// recentMaximum is the longest of the recent durations. It is safe for concurrent use.
+type recentMaximum struct {
+	mu                sync.Mutex
+	periodBegan       time.Time
+	current, previous time.Duration // the maximum of this period, and of the one before
+}
+
+func (m *recentMaximum) add(d time.Duration) {
+	if d < negligibleDuration {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.forgetOld()
+	m.current = max(m.current, d)
+}
+
+func (m *recentMaximum) get() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.forgetOld()
+	return max(m.current, m.previous)
+}
+
+func (m *recentMaximum) forgetOld() {
+	switch age := time.Since(m.periodBegan); {
+	case age >= 2*maximumPeriod:
+		m.periodBegan, m.current, m.previous = time.Now(), 0, 0
+	case age >= maximumPeriod:
+		m.periodBegan, m.current, m.previous = m.periodBegan.Add(maximumPeriod), 0, m.current
+	}
 }

@@ -167,6 +167,7 @@ type hostedKind struct {
 	recent recencyList    // activations that may become idle or be evicted
 	unused unusedQueue    // placements without an activation
 	stops  stopQueue      // limits the calls of Deactivate
+	saves  *saveTimes     // nil without MemberConfig.HandOver or Deactivate
 
 	stoppedOnLoad recentStops // only the member's loop uses it
 	// These warnings are logged once for each kind.

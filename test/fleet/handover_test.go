@@ -115,6 +115,17 @@ func savesTake(d time.Duration, slots int) func(*process, *lookupclient.MemberCo
 	return func(p *process, _ *lookupclient.MemberConfig) { p.save[cart], p.maxActivating = d, slots }
 }
 
+// prolongSaves makes a few saves of the first process need over half of a lease, and returns their identities.
+func prolongSaves(s *traffic, busy []placement.Identity) []placement.Identity {
+	ids := s.ownedBy("old0", busy)[:20]
+	s.locked(func() {
+		for _, id := range ids {
+			s.longSaves[id] = 3 * time.Second
+		}
+	})
+	return ids
+}
+
 func slowLoad(context.Context, placement.Identity) error {
 	time.Sleep(300 * time.Millisecond)
 	return nil
@@ -132,10 +143,46 @@ var (
 	plain = condition{name: "plain", wantReason: "finished", wantPlaced: most}
 	// These saves need most of the lease that is left when the servers go away.
 	slowSaves = condition{name: "slow saves", configure: savesTake(60*time.Millisecond, 4), wantReason: "slow_saves"}
+	// Without the setting, the stopping process does not admit these requests. They would outlast its lease.
+	longHandlers = condition{
+		name: "long handlers",
+		prepare: func(s *traffic, busy []placement.Identity) {
+			const takes = 5 * time.Second
+			ids := s.ownedBy("old0", busy)[:20]
+			s.request(ids[0], takes)
+			s.atStop = func() {
+				time.Sleep(20 * storageTime) // a stop without the setting has saved by then
+				for _, id := range ids {
+					s.callers.Go(func() { s.request(id, takes) })
+				}
+			}
+		},
+		wantReason: "slow_saves",
+	}
+	unforeseenLongSaves = condition{
+		name:       "unforeseen long saves",
+		prepare:    func(s *traffic, busy []placement.Identity) { prolongSaves(s, busy) },
+		wantReason: "failed",
+	}
+	earlierLongSave = condition{
+		name: "an earlier long save",
+		prepare: func(s *traffic, busy []placement.Identity) {
+			id := prolongSaves(s, busy)[0]
+			s.must(s.live()[0].Do(s.t.Context(), id, 0, func(_ context.Context, a *lookupclient.Activation) error {
+				a.Stop()
+				return nil
+			}))
+			time.Sleep(5 * time.Second)
+		},
+		wantReason: "slow_saves",
+	}
 
 	conditions = []condition{
 		plain,
 		slowSaves,
+		longHandlers,
+		unforeseenLongSaves,
+		earlierLongSave,
 		{name: "moderate saves", configure: savesTake(200*time.Millisecond, 0), wantReason: "finished", wantPlaced: most},
 		{
 			name: "long saves in many slots",
@@ -331,6 +378,9 @@ func (x situation) run(t *testing.T, handOver time.Duration) (o outcome) {
 				isFirst = false
 				s.load(busy, requests, 25*time.Millisecond)
 				x.startFault(s)
+				if s.atStop != nil {
+					s.callers.Go(s.atStop)
+				}
 			}
 			s.stop(list...)
 		})
@@ -385,7 +435,10 @@ func runAll(t *testing.T, all []situation, few int) {
 	}
 	random := rand.New(rand.NewPCG(testseed.Get(t), 0))
 	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	for _, x := range all[:longtest.Rounds(len(all), few)] {
+	if !longtest.Selected() {
+		all = all[:few]
+	}
+	for _, x := range all {
 		t.Run(x.String(), func(t *testing.T) { x.compare(t) })
 	}
 }
@@ -426,7 +479,7 @@ func TestHandOver_Faults(t *testing.T) {
 	strategies, random := placement.StrategyNames(), rand.New(rand.NewPCG(testseed.Get(t), 1))
 	for _, f := range faults {
 		for _, at := range steps {
-			for _, c := range []condition{plain, slowSaves} {
+			for _, c := range []condition{plain, slowSaves, longHandlers, earlierLongSave} {
 				all = append(all, situation{strategies[random.IntN(len(strategies))], newFirst, c, f, at})
 			}
 		}
@@ -440,11 +493,13 @@ func TestHandOver_ServersGoFirst(t *testing.T) {
 		t.Skip("slow")
 	}
 	for _, f := range faults[2:] {
-		t.Run(f.name, func(t *testing.T) {
-			if o := (situation{"balanced", newFirst, slowSaves, f, steps[0]}).compare(t); o.unsaved > 0 {
-				t.Errorf("got %d unsaved identities, want none", o.unsaved)
-			}
-		})
+		for _, c := range []condition{slowSaves, longHandlers, unforeseenLongSaves} {
+			t.Run(f.name+"/"+c.name, func(t *testing.T) {
+				if o := (situation{"balanced", newFirst, c, f, steps[0]}).compare(t); o.unsaved > 0 {
+					t.Errorf("got %d unsaved identities, want none", o.unsaved)
+				}
+			})
+		}
 	}
 }
 

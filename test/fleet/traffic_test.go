@@ -39,6 +39,7 @@ type traffic struct {
 	handOver time.Duration
 	// configure may change each process before it joins.
 	configure []func(*process, *lookupclient.MemberConfig)
+	atStop    func()          // may be nil; a situation runs it beside its first stop
 	loading   context.Context // done once the callers must send no more
 	endLoad   context.CancelFunc
 	callers   sync.WaitGroup
@@ -47,7 +48,8 @@ type traffic struct {
 	all           []*process
 	stored, acked map[placement.Identity]int64
 	owners        map[placement.Identity]*process
-	requested     map[placement.Identity]int // open requests
+	requested     map[placement.Identity]int           // open requests
+	longSaves     map[placement.Identity]time.Duration // exceptions to process.save
 	outcome
 }
 
@@ -86,6 +88,7 @@ func runTrafficOn(t *testing.T, servers int, handOver time.Duration, test func(*
 			t: t, servers: raftnodetest.NewCluster(t, servers, nil), handOver: handOver,
 			stored: map[placement.Identity]int64{}, acked: map[placement.Identity]int64{},
 			owners: map[placement.Identity]*process{}, requested: map[placement.Identity]int{},
+			longSaves: map[placement.Identity]time.Duration{},
 		}
 		s.loading, s.endLoad = context.WithCancel(t.Context())
 		defer s.close()
@@ -214,9 +217,11 @@ func (s *traffic) counterKind(p *process) lookupclient.Kind {
 			if !d.MaySave {
 				return
 			}
+			var takes time.Duration
+			s.locked(func() { takes = cmp.Or(s.longSaves[a.Identity], p.save[a.Identity.Kind]) })
 			select {
 			case <-d.Context().Done():
-			case <-time.After(p.save[a.Identity.Kind]):
+			case <-time.After(takes):
 				s.locked(func() {
 					s.stored[a.Identity] = *a.Value.(*int64)
 					delete(p.dirty, a)
@@ -225,6 +230,18 @@ func (s *traffic) counterKind(p *process) lookupclient.Kind {
 			}
 		},
 	}
+}
+
+// ownedBy returns those of ids that run on the named process.
+func (s *traffic) ownedBy(name string, ids []placement.Identity) (owned []placement.Identity) {
+	s.locked(func() {
+		for _, id := range ids {
+			if p := s.owners[id]; p != nil && p.name == name {
+				owned = append(owned, id)
+			}
+		}
+	})
+	return owned
 }
 
 // live returns the processes that have not begun to stop.

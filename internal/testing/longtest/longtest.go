@@ -21,6 +21,9 @@ var selected = os.Getenv("TEST_LONG") == "1"
 // finds races from the order of events, and sees that order in the first rounds as well as in the last.
 func Full() bool { return selected && !underrace.On }
 
+// Selected is like [Full], but also holds under the race detector. It suits a table whose rows run different code.
+func Selected() bool { return selected }
+
 // Skip skips a test unless long tests are selected.
 func Skip(t testing.TB) {
 	t.Helper()
