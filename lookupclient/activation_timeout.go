@@ -150,5 +150,12 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 // mayKeepSending reports whether the request is a download that makes progress, and delays no other.
 func (t *handlerTimer) mayKeepSending() bool {
 	a := t.request.activation
-	return a.isFlowing(t.transfer) && !a.hasQueuedRequests()
+	return a.isFlowing(t.transfer) && !a.hasQueuedRequests() && !t.blocksSave()
+}
+
+// blocksSave reports whether a save waits for one long write, within which the handler cannot see its context.
+func (t *handlerTimer) blocksSave() bool {
+	a := t.request.activation
+	awaitsSave := a.kind.Deactivate != nil && a.stopCause() != nil
+	return awaitsSave && t.transfer.IsInLongWrite(max(a.kind.StopTimeout, returnTimeMin))
 }

@@ -90,3 +90,10 @@ func (x *exchange) IsFlowing(period time.Duration) bool {
 	defer x.mu.Unlock()
 	return time.Since(x.flowedAt) < period
 }
+
+// IsInLongWrite implements [route.Transfer].
+func (x *exchange) IsInLongWrite(period time.Duration) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.writing > 0 && time.Since(x.writeBegan) >= period
+}

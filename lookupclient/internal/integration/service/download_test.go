@@ -2,10 +2,12 @@ package service_test
 
 import (
 	"bytes"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -95,6 +97,7 @@ var albumMiddleware = map[string]func(http.Handler) http.Handler{
 // albumService is one process that serves the album under every key. A key saves when it stops.
 type albumService struct {
 	*fleet
+	tls           *tls.Config // for the server and its clients, or nil
 	saves, losses atomic.Int64
 	hasNamedCause atomic.Bool // the log blames a response for an abandoned stop
 }
@@ -108,7 +111,11 @@ func (a *albumService) Write(line []byte) (int, error) {
 }
 
 func startAlbumService(t *testing.T, kind lookupclient.Kind, middleware, file string) *albumService {
-	a := &albumService{fleet: newFleet(t, false)}
+	return startTLSAlbumService(t, kind, middleware, file, nil)
+}
+
+func startTLSAlbumService(t *testing.T, kind lookupclient.Kind, middleware, file string, config *tls.Config) *albumService {
+	a := &albumService{fleet: newFleet(t, false), tls: config}
 	kind.StopTimeout = smallStopTimeout
 	kind.Deactivate = func(_ *lookupclient.Activation, d lookupclient.Deactivation) {
 		if d.MaySave {
@@ -120,6 +127,7 @@ func startAlbumService(t *testing.T, kind lookupclient.Kind, middleware, file st
 	a.configure = func(s *service.Service) {
 		s.Client.Logger = slog.New(slog.NewTextHandler(a, nil))
 		s.OnArrival = albumMiddleware[middleware]
+		s.Server.TLSConfig = config.Clone()
 		s.Server.Protocols = new(http.Protocols)
 		s.Server.Protocols.SetHTTP1(true)
 		s.Server.Protocols.SetUnencryptedHTTP2(true)
@@ -150,7 +158,11 @@ func (a *albumService) open(style string, isHTTP2 bool) io.Reader {
 	transport.Protocols.SetHTTP1(!isHTTP2)
 	transport.Protocols.SetUnencryptedHTTP2(isHTTP2)
 	transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
-	resp := must((&http.Client{Transport: transport}).Get("http://w1:80" + albumPath(style)))
+	origin := "http://w1:80"
+	if a.tls != nil {
+		origin, transport.TLSClientConfig = "https://w1:80", a.tls
+	}
+	resp := must((&http.Client{Transport: transport}).Get(origin + albumPath(style)))
 	a.t.Cleanup(func() {
 		_ = resp.Body.Close()
 		transport.CloseIdleConnections()
@@ -287,6 +299,48 @@ func TestStop_StalledDownloadKeepsTheState(t *testing.T) {
 			a.stopKey(style)
 			if saves := a.saves.Swap(0); saves != 1 {
 				t.Errorf("%s: got %d saves, want 1", style, saves)
+			}
+		}
+	})
+}
+
+// After a failed write, crypto/tls blocks for another 5s, which is longer than the member waits.
+func TestDownload_CutOverTLSKeepsTheState(t *testing.T) {
+	web := httptest.NewTLSServer(nil) // for its certificate
+	web.Close()
+	roots := web.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
+	config := &tls.Config{Certificates: web.TLS.Certificates, RootCAs: roots, ServerName: "example.com"}
+	for middleware := range albumMiddleware {
+		for _, timeout := range []time.Duration{0, smallTimeout} {
+			t.Run(fmt.Sprint(middleware, "/HandlerTimeout=", timeout), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					a := startTLSAlbumService(t, lookupclient.Kind{HandlerTimeout: timeout}, middleware, "", config)
+					a.open("ServeContent", false)
+					time.Sleep(smallTimeout + 5*smallStopTimeout)
+					a.stopKey("ServeContent")
+					if saves := a.saves.Load(); saves != 1 {
+						t.Errorf("got %d saves, want 1", saves)
+					}
+				})
+			})
+		}
+	}
+}
+
+// A handler cannot notice its canceled context within one long write.
+func TestStop_LongWritePastHandlerTimeoutKeepsTheState(t *testing.T) {
+	file := writeAlbum(t)
+	forEachDownload(t, func(t *testing.T, middleware string, isHTTP2 bool) {
+		a := startAlbumService(t, lookupclient.Kind{HandlerTimeout: smallTimeout}, middleware, file)
+		for _, style := range []string{"one Write", "ServeContent", "ServeFile"} {
+			for _, age := range []time.Duration{0, smallTimeout + 3*smallStopTimeout} {
+				body := a.open(style, isHTTP2)
+				a.tasks.Go(func() { readAlbum(body) })
+				time.Sleep(age)
+				a.stopKey(style)
+				if saves := a.saves.Swap(0); saves != 1 {
+					t.Errorf("%s, stopped after %v: got %d saves, want 1", style, age, saves)
+				}
 			}
 		}
 	})
