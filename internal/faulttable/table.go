@@ -35,12 +35,14 @@ const (
 type Meanwhile string
 
 // The requests that wait have reached the owner before the statement meets its fate. Those that
-// follow start after the connection has broken.
+// follow start after the connection has broken. With Reload, the owner loads the key again, and the
+// statement arrives just before its counterpart in the next write.
 const (
 	Nothing      Meanwhile = ""
 	WritesWait   Meanwhile = " while writes wait"
 	WritesFollow Meanwhile = " and writes follow"
 	ReadWaits    Meanwhile = " while a read waits"
+	Reload       Meanwhile = " and arrives after a reload"
 	Takeover     Meanwhile = " during a takeover"
 )
 
@@ -64,7 +66,7 @@ func (r *Row) String() string {
 func (r *Row) Step() string { return "the fault: " + r.String() }
 
 // IsOvertaken reports whether the statement, or a copy that is resent, may reach the database after
-// newer writes. It can then damage the stored value, and leave the owner's copy intact.
+// newer writes or a newer load. The stored value can then be wrong while the owner's copy is intact.
 func (r *Row) IsOvertaken() bool { return r.Meanwhile == Takeover || r.Fate == LateBroken }
 
 const (
@@ -72,11 +74,16 @@ const (
 	dropCopy  = "After a failed write, drop the copy and fail the request."
 
 	claimFirst = "The previous owner's write succeeds after the new owner has loaded, or its rejection is ignored. " +
-		"Store the epoch before or with each load, check it in the statement that writes, and fail the request if no row has changed."
-	resentUnchecked = "The previous owner or its driver resends a write without its check, as MULTI without WATCH. " + checkBoth
-	keepNoCopy      = "The service uses a copy although its load has failed or is still running. " +
+		"Store the epoch before or with each load, check it in the statement that writes, and fail the request if no row has changed. " +
+		"A save in a hook needs that check too, and a read must wait for the load."
+	lateClaim = "The previous owner's claim lowers the epoch, or its rejection is ignored. " +
+		"Fail a load if the stored epoch is larger, and write with the request's epoch, not the row's."
+	resentUnchecked = "The previous owner or its driver resends or undoes a write without its check, as MULTI without WATCH. " +
+		checkBoth + " " + dropCopy
+	keepNoCopy = "The service uses a copy although its load has failed or is still running, or takes an error for a missing key. " +
 		"Let all requests wait for the load, and keep a copy only if it has succeeded."
-	loadSaves    = "A load saves the value that it has read, as an ORM's save() does. Let the claim change only the epoch."
+	loadSaves = "A load saves the value that it has read, as an ORM's save() does, or resets the version. " +
+		"Let the claim change only the epoch."
 	createErases = "A load creates the key's row, and overwrites one that exists by then. Insert the row only if it is missing."
 	readSaves    = "A read saves its copy, as an ORM's save() does. Update only the columns that it changes. Or: " + checkBoth
 	hookSaves    = "A deactivation saves its copy without a check. " + checkBoth
@@ -92,18 +99,22 @@ var Rows = []*Row{
 		"Change the copy and respond only after the commit. " + dropCopy},
 	{Write, ResponseLost, Nothing, "reset", "The service undoes a write that seemed to fail, but is stored. " + dropCopy},
 	{Write, Discarded, WritesWait, "reset", "A request that waits behind a failed write uses what that has left in memory. " +
-		"Look up the copy only after you have the lock, and load again if there is none."},
+		"Look up the copy only after you have the lock, and load again if there is none. " + dropCopy},
 	{Write, ResponseLost, WritesWait, "reset", "A write that seemed to fail is stored, and the next one starts from the old copy. " +
 		dropCopy + " A write that matches no row has failed too."},
 	{Write, LateBroken, WritesFollow, "reset", "A write that seemed to fail arrives late, and overwrites newer ones. " + checkBoth},
 	{Write, LateBroken, WritesWait, "reset", "A write that seemed to fail arrives late, and overwrites those that waited behind it. " +
 		"They keep their epoch even if the activation stops, so check a version too."},
+	{Write, LateBroken, Reload, "reset", "A write that seemed to fail arrives late and takes the next version, " +
+		"and the service acknowledges the write that conflicts with it. A write that matches no row has failed. " + dropCopy},
 
 	{FirstWrite, Discarded, Nothing, "reset", "The service ignores an error while it creates a key. " + dropCopy},
 	{FirstWrite, Discarded, WritesFollow, "reset", "The service assumes that a key exists although its first write has failed. " + dropCopy},
 	{FirstWrite, ResponseLost, WritesFollow, "reset", "A key's first write seemed to fail, but has created the key. " + dropCopy},
 	{FirstWrite, LateBroken, WritesFollow, "reset", "A key's first write arrives late, and overwrites newer ones. " +
 		"Create the row in the claim, and check the epoch and a version in the first write too."},
+	{FirstWrite, LateBroken, Reload, "reset", "A key's first write arrives late, " +
+		"and the service acknowledges the write that conflicts with it. A write that inserts or matches no row has failed. " + dropCopy},
 
 	{Load, Discarded, WritesFollow, "reset", keepNoCopy},
 	{Load, Discarded, ReadWaits, "reset", keepNoCopy},
@@ -118,10 +129,11 @@ var Rows = []*Row{
 	// Each round of these waits for a lease to expire, so partition repeats only the first.
 	{Write, Late, Takeover, "partition", claimFirst},
 	{Write, Late, Takeover, "freeze", claimFirst},
-	{FirstWrite, Late, Takeover, "freeze", "The previous owner creates a key after the new owner has found it missing. " +
-		"Store the epoch in each load, also for a key that has no row yet, and check it in the first write."},
-	{Load, Late, Takeover, "freeze", loadSaves + " It must not lower it."},
-	{FirstLoad, Late, Takeover, "freeze", createErases},
+	{FirstWrite, Late, Takeover, "freeze", "The previous owner makes a key's first write after the new owner has loaded, " +
+		"or its rejection is ignored. Store the epoch before or with each load, also for a key that has no row yet. " +
+		"Check it in the first write, and fail the request if no row has changed."},
+	{Load, Late, Takeover, "freeze", lateClaim + " Or: " + loadSaves},
+	{FirstLoad, Late, Takeover, "freeze", lateClaim + " Or: " + createErases},
 	{Read, Late, Takeover, "freeze", readSaves},
 	{Deactivation, Late, Takeover, "freeze", hookSaves},
 	{Write, Discarded, Takeover, "freeze", resentUnchecked},

@@ -15,7 +15,8 @@ var adviceByExperiment = map[string]advice{
 		rulesSection,
 	},
 	"move": {
-		"An instance keeps its copy of a key that has left, or has not stored it. Load the key again whenever its epoch changes.",
+		"An instance keeps its copy or a cache of a key that has left, or has not stored it. " +
+			"Load the key again whenever its epoch changes, in reads and in writes.",
 		"docs/agent.md#what-the-service-gets",
 	},
 	"kill": {

@@ -2,6 +2,7 @@ package faultapp
 
 import (
 	"github.com/berth/berth/internal/faulttable"
+	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
 )
 
 // playAtOwner plays the fate of a statement whose sender keeps its lease.
@@ -26,6 +27,9 @@ func (r *runner) playAtOwner(t *trial) {
 	switch t.Meanwhile {
 	case faulttable.Nothing:
 		return
+	case faulttable.Reload:
+		r.deliverAfterReload(t)
+		return
 	case faulttable.ReadWaits:
 		// A write may repair what a failed load has left in memory, so a read comes first.
 		r.attemptRequest(r.workload.read, k, t.owner.next)
@@ -43,6 +47,46 @@ func (r *runner) playAtOwner(t *trial) {
 			t.missed = missNoWrites
 		}
 	}
+}
+
+// deliverAfterReload delivers a failed write's statement when the next write is about to run the same one.
+// Both start from the same version then, so the database accepts the failed write and rejects the next.
+func (r *runner) deliverAfterReload(t *trial) {
+	k, limit := t.key, reactionTime+r.config.Lease
+	// If the held transaction has a lock, nothing can come between, and the statement is delivered early.
+	blocked := func() bool { return k.watch.Blocked(anyInstance, lockTime) }
+
+	// A reload may be shorter than a new owner's load, so a read of the copy gets it out of the way.
+	since, at := t.heldAt, r.positionAfterLoad(t.cell)
+	readsFromCopy := r.workload.hasRead() && len(r.survey().traces[faulttable.Read]) == 0
+	if t.Phase == faulttable.Write && readsFromCopy {
+		reloaded := r.background(func() { r.attemptRequest(r.workload.read, k, t.owner.next) })
+		r.poll(limit, func() bool { return reloaded() || blocked() })
+		since, at = k.watch.Mark(), t.statement.at
+	}
+	gate, _ := k.watch.Trap(anyInstance, since, at) // it stays empty if the service has already repeated the write
+	defer gate.Release()
+
+	// A second write would store the owner's copy, and so repair the loss of the first.
+	write := r.startWrites(k, 1, t.owner.next)
+	progressed := r.poll(limit, func() bool { return gate.Caught() || write.acknowledged() || blocked() })
+	write.stop()
+	if !progressed {
+		t.missed = missNoWrites
+	}
+	if gate.Caught() {
+		r.note(k, "the next write waits, so that the held statement comes first")
+	}
+	r.deliver(t, lockTime)
+}
+
+// positionAfterLoad returns the position of a write's statement if a load precedes that write.
+func (a *attempt) positionAfterLoad(c cell) holdproxy.Position {
+	next := a.survey().takeover
+	if i := next.load + c.statement.number - 1; c.Phase == faulttable.Write && i < len(next.all) {
+		return next.all[i]
+	}
+	return c.statement.at // the positions of a first write include its load
 }
 
 // breakConnection gives the sender of a held statement an error.

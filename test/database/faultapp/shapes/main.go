@@ -23,6 +23,8 @@
 //	waiter-skips-load     a write that has waited for the lock assumes that the key is still loaded
 //	stop-only             it stops the activation after a failed write, but the waiting writes still run
 //	conflict-ignored      it keeps its copy after an error, and takes a version conflict for a resent write
+//	resend-assumed        it loads again after an error, but takes a conflict under its own epoch for a resent write
+//	first-resend-assumed  the same, but only in a key's first write
 //	repeat-change         after an error, it loads again and repeats the change
 //	repeat-first-change   the same, but only in a key's first write
 //	retry-unchecked       after a broken connection, it repeats the UPDATE without its checks

@@ -87,6 +87,11 @@ func (e *entry) save(ctx context.Context, previous, next row, acknowledge func()
 	if err != nil {
 		return err
 	}
+	assumesResend := *bug == "resend-assumed" || (*bug == "first-resend-assumed" && isFirst)
+	if !changed && assumesResend {
+		stored, err := s.find(e.key)
+		changed = err == nil && stored.Epoch == next.Epoch
+	}
 	if !changed && !ignoresRows {
 		return errStale
 	}
