@@ -6,7 +6,7 @@ COUNTER := examples/counter
 
 lint: lint-go lintjs lintpy lintsh ## Tests: run lint-go, and lint the JavaScript, Python and shell scripts
 
-lint-go: $(CACHE)/staticcheck ## Daily: run gofmt, vet, staticcheck and go mod tidy on all modules, and build for macOS and Windows
+lint-go: $(CACHE)/staticcheck ## Daily: run gofmt, vet, staticcheck and go mod tidy on all modules, vet them for macOS, and build for Windows
 	@$(SCRIPTS)/lint-go
 
 JS := .ci/js
