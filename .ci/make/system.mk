@@ -1,6 +1,11 @@
 # The tests that need root, a database, a browser or another program.
 
-.PHONY: test-system test-console test-node test-differential test-etcd testdrivers test-protoactor agenttools databases database-faults
+# The suites of test-system. Those that mostly wait run two at a time, the longest first. The others
+# load the machine, or have members that keep their leases only if they get CPU time.
+WAITING_SUITES := test-database test-faultapp test-protoactor test-etcd test-examples test-node test-differential test-tools
+BUSY_SUITES    := test-load test-console test-root test-balancers test-agent-race
+
+.PHONY: test-system $(WAITING_SUITES) $(BUSY_SUITES) testdrivers drivertools agenttools databases database-faults
 
 DRIVERS := test/database
 CART    := examples/cart
@@ -18,17 +23,29 @@ SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -name node_modules -p
 test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
 	@$(NEED_ROOT)
 	@$(INSTALL) system helm balancers
-	@$(MAKE) --no-print-directory testdrivers
-	@$(MAKE) --no-print-directory test-console
-	@$(MAKE) --no-print-directory -j 1 test-differential test-node test-etcd test-protoactor agenttools
-	$(call strict,.ci/tools) ./noskips
-	$(call strict,deploy/tools) -short ./...
+	@$(MAKE) --no-print-directory -j 1 drivertools agenttools build # now, so that no two suites install the same thing
+	@$(call both,$(call suites,2,$(WAITING_SUITES)),$(call suites,1,$(BUSY_SUITES)))
+
+# $(call suites,N,TARGETS) runs N targets at a time, and prints the output and the time of each.
+suites = $(AGAIN) --no-print-directory --keep-going --output-sync=target -j $(1) $(addprefix timed-,$(2))
+
+timed-%:
+	@MAKEFLAGS=--no-print-directory $(SCRIPTS)/step $(AGAIN) $*
+
+test-root: # the part of test-system that runs the root module's system tests
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
 	$(call strict,.) -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),1)' $(sort $(dir $(SYSTEM_FILES)))
-	@# Alone, because members keep their leases only if they get CPU time.
-	$(call strict,.) -tags system ./$(BALANCE)
-	$(call strict,.) -race -tags system -run '^TestAgent_(Routing|GracefulStop|Restart|TLS)$$' ./test/agent
 	@rm -rf $(FAILED)/$@
+
+test-balancers: # the part of test-system that runs clusters behind HAProxy and nginx
+	$(call strict,.) -tags system ./$(BALANCE)
+
+test-agent-race: # the part of test-system that runs the agent with the race detector
+	$(call strict,.) -race -tags system -run '^TestAgent_(Routing|GracefulStop|Restart|TLS)$$' ./test/agent
+
+test-tools: # the part of test-system that tests the tools of CI and of releases
+	$(call strict,.ci/tools) ./noskips
+	$(call strict,deploy/tools) -short ./...
 
 test-console: build jstools ## Tests: run the part of test-system that tests the web console and the rooms example in Chromium; needs Node.js 20 or later
 	@$(INSTALL) browser
@@ -45,11 +62,18 @@ test-differential: # the part of test-system that compares applications with and
 test-etcd: ## Tests: run the part of test-system that tests the etcd store against a real etcd, which it builds
 	$(call strict,$(ETCD)) -tags system -parallel 8 -timeout 20m .
 
-testdrivers: databases pytools $(SERVICES)/node_modules/.package-lock.json # the part of test-system that tests fencing and the Go services in real databases
-	@$(INSTALL) balancers
+testdrivers: test-database test-load test-faultapp test-examples # the parts of test-system that use real databases
+
+test-database: drivertools # fencing and sqlstate
 	$(call strict,$(DRIVERS)) . ./once
+
+test-load: drivertools # services under load
 	$(call strict,$(DRIVERS)) ./bench
+
+test-faultapp: drivertools # a sample of the bugs that berth fault app must find
 	$(call strict,$(DRIVERS)) -timeout 20m -parallel 8 ./faultapp
+
+test-examples: drivertools # the Go services in examples/
 	$(call strict,$(CART)) -tags system .
 	$(call strict,examples/quickstart) .
 	$(call strict,$(WALLET)) -tags system .
@@ -61,13 +85,16 @@ test-protoactor: ## Tests: run the part of test-system that tests the protoactor
 	GORACE="suppressions=$(CURDIR)/$(ACTOR)/testdata/races.txt $(GORACE)" $(call strict,$(ACTOR)) -race -parallel 8 .
 	$(if $(TEST_LONG),$(SCRIPTS)/vet-with $(ACTOR) $(NEWER_ACTOR))
 
+drivertools: databases pytools $(SERVICES)/node_modules/.package-lock.json
+	@$(INSTALL) balancers
+
 agenttools: jstools pytools # what the system tests of berth agent run
 	@$(INSTALL) system nginx databases browser
 
 databases:
 	@$(INSTALL) databases
 
-test-system test-differential test-etcd test-protoactor testdrivers: $(CACHE)/noskips
+test-system $(WAITING_SUITES) $(BUSY_SUITES): $(CACHE)/noskips
 
 $(CACHE)/noskips: .ci/tools/noskips/main.go
 	$(GO) -C .ci/tools build -o ../cache/noskips ./noskips
