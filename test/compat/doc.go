@@ -50,6 +50,8 @@
 //     values with a schema number.
 //   - faultapp: berth fault app passes that counter with the same JSON fields, and the tree checks
 //     the release's run again.
+//   - events: berth events works during an upgrade, after a crash of all servers and after a rollback.
+//     Each version continues the other's file events.
 //   - strict: berth status --strict accepts a short lease.
 //   - routers: the last release's own external tests of httproute and grpcroute pass.
 //   - behavior: in each situation of situations_test.go, the agent gets right whatever the agent of

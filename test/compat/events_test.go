@@ -16,7 +16,7 @@ func checkEvents(t *testing.T, release, tree *version) {
 	c := newCluster(t)
 	flags := []string{"--timing=wan", "--snapshot-entries=1"}
 	s1, s2 := c.servers[0], c.servers[1]
-	hasEvents := release.atLeast("0.10.1")
+	hasEvents := release.atLeast("0.11.0")
 	change := func(kind string) {
 		c.call(tree, "kind", "set", kind, "--attempts=7")
 		for _, s := range c.servers {

@@ -16,10 +16,6 @@ var externalTest = regexp.MustCompile(`(?m)^package \w+_test$`)
 // movedPackages updates the imports of internal packages, whose paths no release promises.
 var movedPackages = strings.NewReplacer(`"`+module+`/internal/relay"`, `relay "`+module+`/internal/httpproxy"`)
 
-// pinsRegression matches the tests of 0.10.0 that require a first request to skip the hop on a server with
-// a WriteTimeout. That path overwrote a deadline that middleware had lifted, and so cut streams.
-const pinsRegression = "^TestFirstRequest_(TakesNoHop|AfterAStop|FailsLikeTheSecond)$"
-
 // checkRouters runs the release's own external tests of the routers against the tree. The tree's
 // copies of those tests may have been edited to accept a change.
 func checkRouters(t *testing.T, release, tree *version) {
@@ -50,9 +46,6 @@ func checkRouters(t *testing.T, release, tree *version) {
 	path := filepath.Join(t.TempDir(), "overlay.json")
 	must(t, os.WriteFile(path, overlay, 0o600))
 	args := []string{"-C", tree.src, "test", "-count=1", "-vet=off", "-v", "-overlay", path}
-	if release.name == "0.10.0" {
-		args = append(args, "-skip", pinsRegression)
-	}
 	args = append(args, packages...)
 	log, err := exec.Command("go", args...).CombinedOutput()
 	if passed := bytes.Count(log, []byte("--- PASS")); err != nil || passed < 30 {
