@@ -136,7 +136,7 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 		t.schedule(returnTime)
 	case t.stage == stageCut && t.mayKeepSending():
 		t.schedule(routing.StreamGrace) // a crash could lose data, and would help no other request
-	case t.stage == stageCut && t.transfer.ForceCut():
+	case t.stage == stageCut && t.forceCut():
 		t.schedule(returnTime)
 	default:
 		t.stopped = true
@@ -150,12 +150,19 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 // mayKeepSending reports whether the request is a download that makes progress, and delays no other.
 func (t *handlerTimer) mayKeepSending() bool {
 	a := t.request.activation
-	return a.isFlowing(t.transfer) && !a.hasQueuedRequests() && !t.blocksSave()
+	download, ok := t.transfer.(routing.Download)
+	return ok && a.isFlowing(download) && !a.hasQueuedRequests() && !t.blocksSave(download)
+}
+
+// forceCut reports whether the request is a download with a write that it has now limited.
+func (t *handlerTimer) forceCut() bool {
+	download, ok := t.transfer.(routing.Download)
+	return ok && download.ForceCut()
 }
 
 // blocksSave reports whether a save waits for one long write, within which the handler cannot see its context.
-func (t *handlerTimer) blocksSave() bool {
+func (t *handlerTimer) blocksSave(download routing.Download) bool {
 	a := t.request.activation
 	awaitsSave := a.kind.Deactivate != nil && a.stopCause() != nil
-	return awaitsSave && t.transfer.IsInLongWrite(max(a.kind.StopTimeout, returnTimeMin))
+	return awaitsSave && download.IsInLongWrite(max(a.kind.StopTimeout, returnTimeMin))
 }

@@ -103,9 +103,6 @@ type streamScope struct {
 
 func (c *streamScope) DependsOnClient(time.Duration) bool { return true }
 func (c *streamScope) MayContinue() bool                  { return c.stream.mayContinue() }
-func (c *streamScope) ForceCut() bool                     { return false }
-func (c *streamScope) IsFlowing(time.Duration) bool       { return false }
-func (c *streamScope) IsInLongWrite(time.Duration) bool   { return false }
 
 func (c *streamScope) Cut(bool) {
 	c.stream.ended.Store(true)

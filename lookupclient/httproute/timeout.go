@@ -9,7 +9,10 @@ import (
 
 // This file ends a request that has run past Kind.HandlerTimeout because of its client.
 
-var _ route.Transfer = (*exchange)(nil)
+var (
+	_ route.Transfer = (*exchange)(nil)
+	_ route.Download = (*exchange)(nil)
+)
 
 // DependsOnClient implements [route.Transfer].
 func (x *exchange) DependsOnClient(limit time.Duration) bool {
@@ -44,7 +47,7 @@ func (x *exchange) Cut(sparesDownload bool) {
 	x.interruptLocked(lookupclient.ErrHandlerTimeout)
 }
 
-// ForceCut implements [route.Transfer].
+// ForceCut implements [route.Download].
 func (x *exchange) ForceCut() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -84,14 +87,14 @@ func (x *exchange) limitHiddenWrite() bool {
 	return true
 }
 
-// IsFlowing implements [route.Transfer].
+// IsFlowing implements [route.Download].
 func (x *exchange) IsFlowing(period time.Duration) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return time.Since(x.flowedAt) < period
 }
 
-// IsInLongWrite implements [route.Transfer].
+// IsInLongWrite implements [route.Download].
 func (x *exchange) IsInLongWrite(period time.Duration) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
