@@ -18,7 +18,12 @@
 //  3. Nobody waits.
 //  4. No CPU is wasted.
 //
-// More time in a setting never gives a step less. Where the agent cannot know, the user declares it.
+// Raising --stop-timeout, --leave-timeout or --shutdown-delay leaves requests, the save and the
+// service's exit at least the time that they had. The exception follows from the first rule: within a
+// fixed --leave-timeout, a longer --stop-timeout gives the save time that running requests had.
+//
+// The agent does not guess what only the user knows. For example, it cannot tell a long poll from a
+// slow request, so the user declares polls with --poll.
 //
 // Invariants, each of which has a mutant:
 //   - A1. A request for a key reaches the service only inside [lookupclient.Member.Do].
