@@ -6,9 +6,9 @@
 //	a kind has no healthy peer                      the member keeps and admits its identities, as if it had no check
 //	it has had one for six seconds                  its new activations fail, and one identity is released
 //	another member starts it                        the rest are released, and the member is not ready
-//	no kind has a healthy peer any longer           the handover starts over, and the member is ready
-//	the others fail to start those                  the handover waits, and the member is ready
-//	a check passes                                  the handover pauses until three more have failed in a row
+//	no kind has a healthy peer any longer           the evacuation starts over, and the member is ready
+//	the others fail to start those                  the evacuation waits, and the member is ready
+//	a check passes                                  the evacuation pauses until three more have failed in a row
 //	a check passes, and no other member took over   the member is healthy
 //	ten checks pass in a row                        the member is healthy
 //
@@ -57,9 +57,9 @@ type Monitor struct {
 
 // sickness is the state of a sick member.
 type sickness struct {
-	cause    error // of the last failed check
-	survey   *survey
-	handover *handover
+	cause      error // of the last failed check
+	survey     *survey
+	evacuation *evacuation
 }
 
 // NewMonitor returns the monitor of a member. The member admits activations from the start.
@@ -75,7 +75,7 @@ func (m *Monitor) IsHealthy() bool { return m.isHealthy.Load() }
 
 // Ready returns an error if the member is sick, and other members are taking its identities.
 func (m *Monitor) Ready() error {
-	if s := m.sickness.Load(); s != nil && s.handover.replaced.Load() && s.survey.rejectsAnyKind() {
+	if s := m.sickness.Load(); s != nil && s.evacuation.replaced.Load() && s.survey.rejectsAnyKind() {
 		return s.cause
 	}
 	return nil
@@ -89,7 +89,7 @@ func (m *Monitor) admit(p Placement) error {
 		return nil
 	}
 	s.survey.hurry()
-	s.handover.recordRejected(p)
+	s.evacuation.recordRejected(p)
 	return s.cause
 }
 
@@ -114,7 +114,7 @@ func (m *Monitor) Run(ctx context.Context) {
 	}
 	m.isHealthy.Store(false)
 	if s := m.sickness.Load(); s != nil {
-		s.handover.pause()
+		s.evacuation.pause()
 		m.stopSurvey()
 	}
 }
@@ -133,16 +133,16 @@ func (m *Monitor) onFailure(ctx context.Context, err error) {
 	}
 	next := &sickness{cause: fmt.Errorf("health check failed: %v", err)} // not %w: it must match no routing error
 	if s := m.sickness.Load(); s != nil {
-		next.survey, next.handover = s.survey, s.handover
+		next.survey, next.evacuation = s.survey, s.evacuation
 	} else {
 		next.survey = m.startSurvey(ctx)
-		next.handover = newHandover(m.member, next.survey, m.awaitFailures)
+		next.evacuation = newEvacuation(m.member, next.survey, m.awaitFailures)
 		m.member.Logger().Error("the process is sick, and rejects new activations if a healthy one can take them",
 			"member", m.member.Name(), "error", err)
 	}
 	m.sickness.Store(next)
 	if failures == sickAfter {
-		next.handover.resume(ctx)
+		next.evacuation.resume(ctx)
 	}
 }
 
@@ -165,8 +165,8 @@ func (m *Monitor) onPass() {
 	if s == nil {
 		return
 	}
-	s.handover.pause()
-	othersDoTheWork := s.handover.hasSuccessor() && s.survey.rejectsAnyKind()
+	s.evacuation.pause()
+	othersDoTheWork := s.evacuation.hasSuccessor() && s.survey.rejectsAnyKind()
 	if othersDoTheWork && m.passes < stableAfter {
 		return
 	}

@@ -23,16 +23,16 @@ const (
 // releaseInWaves releases a kind's activations. Each wave waits until the other members have started
 // the previous one, so they set the pace. If they fail to start most of a wave, releaseInWaves stops,
 // and returns one of those placements.
-func (h *handover) releaseInWaves(ctx context.Context, kind Kind) (stranded *Placement) {
+func (e *evacuation) releaseInWaves(ctx context.Context, kind Kind) (stranded *Placement) {
 	var stopped, stopping []Activation
 	rest := kind.Activations
 	for limit := waveMin; len(rest) > 0 && ctx.Err() == nil; limit = min(2*limit, waveMax) {
-		if !h.survey.mayRelease(kind.Name) {
+		if !e.survey.mayRelease(kind.Name) {
 			break
 		}
 		size := min(limit, len(rest))
 		nextWave := time.Now()
-		if rate := h.member.LeaveRate(); rate > 0 {
+		if rate := e.member.LeaveRate(); rate > 0 {
 			size = min(size, rate)
 			nextWave = nextWave.Add(time.Duration(size) * time.Second / time.Duration(rate))
 		}
@@ -42,7 +42,7 @@ func (h *handover) releaseInWaves(ctx context.Context, kind Kind) (stranded *Pla
 
 		if kind.Confirms {
 			stopped, stopping = splitStopped(append(stopping, wave...))
-			failed := awaitSuccessors(ctx, h.member, stopped)
+			failed := awaitSuccessors(ctx, e.member, stopped)
 			if 2*len(failed) > len(stopped) && ctx.Err() == nil {
 				return &failed[0]
 			}

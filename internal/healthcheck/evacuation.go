@@ -19,12 +19,12 @@ const (
 	lagChecks = 6
 )
 
-// handover decides which identities a sick member releases. It lasts until the member is healthy.
+// evacuation decides which identities a sick member releases. It lasts until the member is healthy.
 //
 // It releases only the kinds that the survey allows. But a peer may have no check, or pass it and still
 // be unable to load. So the member releases one identity, the canary, and keeps the rest until another
 // member has started that.
-type handover struct {
+type evacuation struct {
 	member        Member
 	survey        *survey
 	awaitFailures func(ctx context.Context, n int64) bool
@@ -33,7 +33,7 @@ type handover struct {
 
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	// canaries has an entry for each kind whose handover has begun. The goroutine of resume owns it.
+	// canaries has an entry for each kind whose evacuation has begun. The goroutine of resume owns it.
 	canaries map[string]*canary
 }
 
@@ -46,43 +46,43 @@ type canary struct {
 	verified   bool // the rest of its kind may follow
 }
 
-func newHandover(member Member, survey *survey, awaitFailures func(context.Context, int64) bool) *handover {
-	return &handover{member: member, survey: survey, awaitFailures: awaitFailures, canaries: map[string]*canary{}}
+func newEvacuation(member Member, survey *survey, awaitFailures func(context.Context, int64) bool) *evacuation {
+	return &evacuation{member: member, survey: survey, awaitFailures: awaitFailures, canaries: map[string]*canary{}}
 }
 
-func (h *handover) recordRejected(p Placement) { h.rejected.Store(p.Identity.Kind, p) }
+func (e *evacuation) recordRejected(p Placement) { e.rejected.Store(p.Identity.Kind, p) }
 
-func (h *handover) takeRejected(kind string) (Placement, bool) {
-	value, _ := h.rejected.LoadAndDelete(kind)
+func (e *evacuation) takeRejected(kind string) (Placement, bool) {
+	value, _ := e.rejected.LoadAndDelete(kind)
 	p, ok := value.(Placement)
 	return p, ok
 }
 
-// resume runs the handover in the background until pause is called.
-func (h *handover) resume(ctx context.Context) {
-	ctx, h.cancel = context.WithCancel(ctx)
-	h.running.Go(func() {
+// resume runs the evacuation in the background until pause is called.
+func (e *evacuation) resume(ctx context.Context) {
+	ctx, e.cancel = context.WithCancel(ctx)
+	e.running.Go(func() {
 		for ctx.Err() == nil {
-			h.discardOldCanaries()
-			if !h.survey.rejectsAnyKind() {
+			e.discardOldCanaries()
+			if !e.survey.rejectsAnyKind() {
 				ctxtime.Sleep(ctx, roundIntervalMin)
 				continue
 			}
-			h.moveKinds(ctx)
+			e.moveKinds(ctx)
 			ctxtime.Sleep(ctx, retryInterval)
 		}
 	})
 }
 
-func (h *handover) pause() {
-	h.cancel()
-	h.running.Wait()
+func (e *evacuation) pause() {
+	e.cancel()
+	e.running.Wait()
 }
 
 // hasSuccessor reports whether another member has started a canary. Other goroutines may call it only
 // during a pause.
-func (h *handover) hasSuccessor() bool {
-	for _, c := range h.canaries {
+func (e *evacuation) hasSuccessor() bool {
+	for _, c := range e.canaries {
 		if c.started {
 			return true
 		}
@@ -92,37 +92,37 @@ func (h *handover) hasSuccessor() bool {
 
 // discardOldCanaries starts over with each kind that has been without a healthy peer. Sick members have
 // admitted its identities meanwhile, so its canary shows nothing.
-func (h *handover) discardOldCanaries() {
-	latest := h.survey.latest.Load()
-	for kind, c := range h.canaries {
+func (e *evacuation) discardOldCanaries() {
+	latest := e.survey.latest.Load()
+	for kind, c := range e.canaries {
 		if !latest.hasHealthyPeer(kind) || latest.healthySince[kind].After(c.releasedAt) {
-			delete(h.canaries, kind)
-			h.takeRejected(kind)
+			delete(e.canaries, kind)
+			e.takeRejected(kind)
 		}
 	}
-	if !h.hasSuccessor() {
-		h.replaced.Store(false)
+	if !e.hasSuccessor() {
+		e.replaced.Store(false)
 	}
 }
 
 // moveKinds makes one pass over the member's kinds.
-func (h *handover) moveKinds(ctx context.Context) {
-	kinds, err := h.member.SharedKinds(ctx)
+func (e *evacuation) moveKinds(ctx context.Context) {
+	kinds, err := e.member.SharedKinds(ctx)
 	if err != nil {
 		return // without the servers, no other member could get an identity
 	}
 	slices.SortFunc(kinds, compareAsEvidence)
 	for _, kind := range kinds {
-		isFirst := len(h.canaries) == 0
-		hasBegun := h.canaries[kind.Name] != nil
+		isFirst := len(e.canaries) == 0
+		hasBegun := e.canaries[kind.Name] != nil
 		switch {
 		case ctx.Err() != nil:
 			return
-		case !h.survey.mayRelease(kind.Name):
-		case kind.Confirms && (isFirst || hasBegun || h.replaced.Load()):
-			h.moveKind(ctx, kind)
-		case h.replaced.Load():
-			h.releaseInWaves(ctx, kind)
+		case !e.survey.mayRelease(kind.Name):
+		case kind.Confirms && (isFirst || hasBegun || e.replaced.Load()):
+			e.moveKind(ctx, kind)
+		case e.replaced.Load():
+			e.releaseInWaves(ctx, kind)
 		}
 	}
 }
@@ -140,28 +140,28 @@ func compareAsEvidence(a, b Kind) int {
 }
 
 // moveKind releases a kind's canary, and the rest of the kind if the canary allows that.
-func (h *handover) moveKind(ctx context.Context, kind Kind) {
-	if h.canaries[kind.Name] == nil && !h.releaseCanary(&kind) {
+func (e *evacuation) moveKind(ctx context.Context, kind Kind) {
+	if e.canaries[kind.Name] == nil && !e.releaseCanary(&kind) {
 		return
 	}
-	if !h.verify(ctx, h.canaries[kind.Name]) {
+	if !e.verify(ctx, e.canaries[kind.Name]) {
 		return
 	}
-	if !h.replaced.Swap(true) {
-		h.member.Logger().Warn("another process has taken an identity, so this one releases the rest", "member", h.member.Name())
+	if !e.replaced.Swap(true) {
+		e.member.Logger().Warn("another process has taken an identity, so this one releases the rest", "member", e.member.Name())
 	}
 	began := time.Now()
-	if stranded := h.releaseInWaves(ctx, kind); stranded != nil {
-		h.canaries[kind.Name] = &canary{Placement: *stranded, releasedAt: began}
-		h.takeRejected(kind.Name) // it may have started before the others failed
-		h.replaced.Store(h.hasSuccessor())
+	if stranded := e.releaseInWaves(ctx, kind); stranded != nil {
+		e.canaries[kind.Name] = &canary{Placement: *stranded, releasedAt: began}
+		e.takeRejected(kind.Name) // it may have started before the others failed
+		e.replaced.Store(e.hasSuccessor())
 	}
 }
 
 // releaseCanary releases the identity that requests will miss the least, and removes it from kind.
 // Without any, an identity that was not admitted is the canary. It returns false if there is neither.
-func (h *handover) releaseCanary(kind *Kind) bool {
-	p, found := h.takeRejected(kind.Name)
+func (e *evacuation) releaseCanary(kind *Kind) bool {
+	p, found := e.takeRejected(kind.Name)
 	if last := len(kind.Activations) - 1; last >= 0 {
 		a := kind.Activations[last]
 		kind.Activations = kind.Activations[:last]
@@ -169,40 +169,40 @@ func (h *handover) releaseCanary(kind *Kind) bool {
 		p, found = a.Placement(), true
 	}
 	if found {
-		h.canaries[kind.Name] = &canary{Placement: p, releasedAt: time.Now()}
+		e.canaries[kind.Name] = &canary{Placement: p, releasedAt: time.Now()}
 	}
 	return found
 }
 
 // verify reports whether another member has started the canary. If that has failed before, a shared fault
 // may be ending, which some member is the first to notice. This one must then stay sick for a while.
-func (h *handover) verify(ctx context.Context, c *canary) bool {
+func (e *evacuation) verify(ctx context.Context, c *canary) bool {
 	if c.verified {
 		return true
 	}
-	err := h.member.AwaitSuccessor(ctx, c.Placement)
+	err := e.member.AwaitSuccessor(ctx, c.Placement)
 	if ctx.Err() != nil {
 		return false
 	}
 	c.started = err == nil
 	if err != nil {
-		h.onCanaryFailed(ctx, c, err)
+		e.onCanaryFailed(ctx, c, err)
 		return false
 	}
-	c.verified = !c.failed || h.awaitFailures(ctx, lagChecks)
+	c.verified = !c.failed || e.awaitFailures(ctx, lagChecks)
 	return c.verified
 }
 
 // onCanaryFailed replaces a canary that fails for a reason of its own, such as a corrupt value. That is
 // the case if another member has started an identity which this one has rejected since.
-func (h *handover) onCanaryFailed(ctx context.Context, c *canary, err error) {
+func (e *evacuation) onCanaryFailed(ctx context.Context, c *canary, err error) {
 	if !c.failed {
-		h.member.Logger().Warn("no other process has taken an identity, so this one keeps the rest",
-			"member", h.member.Name(), "identity", c.Identity.String(), "error", err)
+		e.member.Logger().Warn("no other process has taken an identity, so this one keeps the rest",
+			"member", e.member.Name(), "identity", c.Identity.String(), "error", err)
 	}
 	c.failed = true
-	p, found := h.takeRejected(c.Identity.Kind)
-	if found && p.Identity != c.Identity && h.member.AwaitSuccessor(ctx, p) == nil {
+	p, found := e.takeRejected(c.Identity.Kind)
+	if found && p.Identity != c.Identity && e.member.AwaitSuccessor(ctx, p) == nil {
 		c.Placement = p
 	}
 }
