@@ -22,8 +22,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/api/apimsg"
 	"github.com/berth/berth/raftnode/internal/api/diagnosis"
 	"github.com/berth/berth/raftnode/internal/api/kindload"
+	"github.com/berth/berth/raftnode/internal/api/pastevents"
 	"github.com/berth/berth/raftnode/internal/api/serving"
-	"github.com/berth/berth/raftnode/internal/api/timeline"
 	"github.com/berth/berth/raftnode/internal/consensus/raftgroup"
 	"github.com/berth/berth/raftnode/internal/peers/levels"
 	"github.com/berth/berth/raftnode/internal/peers/membership"
@@ -35,7 +35,7 @@ import (
 type clusterService struct {
 	apiv1.UnimplementedClusterServer
 	*serving.Base
-	timeline *timeline.Timeline
+	pastEvents *pastevents.Store
 }
 
 // progressTimeout is how long a server may take to report its progress before it counts as

@@ -7,7 +7,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/api/access"
 	"github.com/berth/berth/raftnode/internal/api/apimsg"
-	"github.com/berth/berth/raftnode/internal/api/timeline"
+	"github.com/berth/berth/raftnode/internal/api/pastevents"
 	"github.com/berth/berth/raftnode/internal/api/watch"
 )
 
@@ -31,7 +31,7 @@ func (s *clusterService) ListEvents(ctx context.Context, req *apiv1.ListEventsRe
 	if err != nil {
 		return nil, err
 	}
-	resp := s.timeline.List(timeline.Query{
+	resp := s.pastEvents.List(pastevents.Query{
 		Since: since, LastIndex: v.Index, Limit: cmp.Or(req.Limit, eventsDefault), Matches: matches, Member: req.Member, Kind: req.Kind,
 	})
 	resp.Cluster, resp.Read = v.Cluster.ID, s.QueryInfo(ctx, req, v)

@@ -8,10 +8,10 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/api/admission"
+	"github.com/berth/berth/raftnode/internal/api/pastevents"
 	"github.com/berth/berth/raftnode/internal/api/requestlimit"
 	"github.com/berth/berth/raftnode/internal/api/serving"
 	"github.com/berth/berth/raftnode/internal/api/stoplog"
-	"github.com/berth/berth/raftnode/internal/api/timeline"
 	"github.com/berth/berth/raftnode/internal/api/watch"
 )
 
@@ -24,8 +24,8 @@ type Server struct {
 
 	// Stops holds older events for History. It may be nil, and must be set before the first call.
 	Stops *stoplog.Log
-	// Timeline holds the events of ListEvents. The server's Raft group must feed it.
-	Timeline timeline.Timeline
+	// PastEvents holds the events of ListEvents. The server's Raft group must feed it.
+	PastEvents pastevents.Store
 
 	locks     lockService         // also serves the lock calls of pipelines
 	pins      listPins            // the views of lists that are being read
@@ -73,7 +73,7 @@ func (s *Server) registerServices(g grpc.ServiceRegistrar) {
 	apiv1.RegisterSessionsServer(g, &s.locks)
 	apiv1.RegisterLocksServer(g, &s.locks)
 	apiv1.RegisterBlocksServer(g, &blockService{Base: s.Base})
-	apiv1.RegisterClusterServer(g, &clusterService{Base: s.Base, timeline: &s.Timeline})
+	apiv1.RegisterClusterServer(g, &clusterService{Base: s.Base, pastEvents: &s.PastEvents})
 	apiv1.RegisterSnapshotsServer(g, &s.snapshotService)
 }
 

@@ -1,4 +1,4 @@
-package timeline
+package pastevents
 
 import (
 	"slices"
@@ -15,16 +15,16 @@ import (
 // gapsMax limits the gaps that snapshots have left. Beyond it, the two oldest become one.
 const gapsMax = 64
 
-// Timeline holds the events. It implements [events.Recorder]. Its zero value is empty, and its
+// Store holds the events. It implements [events.Recorder]. Its zero value is empty, and its
 // methods are safe for concurrent use.
-type Timeline struct {
+type Store struct {
 	mu sync.Mutex
 	state
 	count      uint64    // of the events so far
 	advancedAt time.Time // when the server last applied an entry
 }
 
-// state is what a timeline saves.
+// state is what a store saves.
 type state struct {
 	queues [classCount]queue
 	gaps   []gap // of all classes, oldest first
@@ -44,20 +44,20 @@ type gap struct {
 }
 
 // Record retains an event if it is about a member, a kind or a leader.
-func (t *Timeline) Record(e *events.Event) {
+func (st *Store) Record(e *events.Event) {
 	if !isRetained(e) {
 		return
 	}
 	message := watch.Message(e)
 	encoded, err := proto.Marshal(message)
 	if err != nil {
-		t.Skip(e.Index, e.Time) // the state should hold only valid UTF-8, but a list of events is not worth a crash
+		st.Skip(e.Index, e.Time) // the state should hold only valid UTF-8, but a list of events is not worth a crash
 		return
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if e.Index > t.end.Index { // after a restart, the replay overlaps the file
-		t.addLocked(message, encoded)
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if e.Index > st.end.Index { // after a restart, the replay overlaps the file
+		st.addLocked(message, encoded)
 	}
 }
 
@@ -71,51 +71,51 @@ func isRetained(e *events.Event) bool {
 	return false
 }
 
-func (t *Timeline) addLocked(e *apiv1.Event, encoded []byte) {
-	t.count++
+func (st *Store) addLocked(e *apiv1.Event, encoded []byte) {
+	st.count++
 	at := point{e.Index, uint64(e.Time.AsTime().UnixMilli())}
-	t.queues[classOf(e)].push(record{point: at, number: t.count, encoded: encoded})
+	st.queues[classOf(e)].push(record{point: at, number: st.count, encoded: encoded})
 }
 
 // Advance implements [events.Recorder].
-func (t *Timeline) Advance(index, unixMs uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.advanceLocked(point{index, unixMs})
+func (st *Store) Advance(index, unixMs uint64) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.advanceLocked(point{index, unixMs})
 }
 
-func (t *Timeline) advanceLocked(to point) {
-	t.advancedAt = time.Now()
-	if to.Index > t.end.Index {
-		t.end = to
+func (st *Store) advanceLocked(to point) {
+	st.advancedAt = time.Now()
+	if to.Index > st.end.Index {
+		st.end = to
 	}
 }
 
 // Skip implements [events.Recorder]. It leaves a gap, unless the file has covered the index.
-func (t *Timeline) Skip(index, unixMs uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (st *Store) Skip(index, unixMs uint64) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	to := point{index, unixMs}
-	if index > t.end.Index {
-		t.gaps = append(t.gaps, gap{After: t.end, Last: to})
+	if index > st.end.Index {
+		st.gaps = append(st.gaps, gap{After: st.end, Last: to})
 	}
-	if len(t.gaps) > gapsMax {
-		t.gaps[1].After = t.gaps[0].After
-		t.gaps = slices.Delete(t.gaps, 0, 1)
+	if len(st.gaps) > gapsMax {
+		st.gaps[1].After = st.gaps[0].After
+		st.gaps = slices.Delete(st.gaps, 0, 1)
 	}
-	t.advanceLocked(to)
+	st.advanceLocked(to)
 }
 
 // copyState returns the current state, and the present on the replicated clock. The caller can take its
 // time with the copy, and never delays the server's writes.
-func (t *Timeline) copyState() (s state, now time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	s = t.state
+func (st *Store) copyState() (s state, now time.Time) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	s = st.state
 	s.gaps = slices.Clone(s.gaps)
 	for i := range s.queues {
 		s.queues[i].records = slices.Clone(s.queues[i].records)
 	}
 	// The replicated clock does not advance while the cluster writes nothing.
-	return s, time.UnixMilli(int64(s.end.Time)).Add(time.Since(t.advancedAt))
+	return s, time.UnixMilli(int64(s.end.Time)).Add(time.Since(st.advancedAt))
 }

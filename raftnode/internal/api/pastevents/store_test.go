@@ -1,4 +1,4 @@
-package timeline
+package pastevents
 
 import (
 	"bytes"
@@ -22,9 +22,9 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// log feeds a timeline one entry a second.
+// log feeds a store one entry a second.
 type log struct {
-	Timeline
+	Store
 	index uint64
 }
 
@@ -108,7 +108,7 @@ func want(t *testing.T, what string, list *apiv1.ListEventsResponse, expected st
 	}
 }
 
-func TestTimeline_CrashLoopKeepsCommands(t *testing.T) {
+func TestStore_CrashLoopKeepsCommands(t *testing.T) {
 	var l log
 	l.apply(setKind, join, requested(linger), requested(crash))
 	for range queueEventsMax + 1 {
@@ -130,7 +130,7 @@ func TestTimeline_CrashLoopKeepsCommands(t *testing.T) {
 	want(t, "the newest", l.list(&apiv1.ListEventsRequest{Limit: 1}, 0), "16386 more")
 }
 
-func TestTimeline_OmitsIdentitiesAndLocks(t *testing.T) {
+func TestStore_OmitsIdentitiesAndLocks(t *testing.T) {
 	var l log
 	block := func(s snapshot.Subject) events.Event {
 		return events.Event{Type: events.BlockAdded, Detail: &events.Detail{Block: &fsm.BlockChange{Block: snapshot.Block{Subject: s}}}}
@@ -240,7 +240,7 @@ func (l *log) fill() {
 	}
 }
 
-func TestTimeline_Limits(t *testing.T) {
+func TestStore_Limits(t *testing.T) {
 	heap := func() int {
 		var m runtime.MemStats
 		runtime.GC()

@@ -1,4 +1,4 @@
-package timeline
+package pastevents
 
 import (
 	"bufio"
@@ -16,7 +16,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// FileBytesMax exceeds the size of any file that [Timeline.Save] writes.
+// FileBytesMax exceeds the size of any file that [Store.Save] writes.
 const FileBytesMax = 16 << 20
 
 // fileMagic starts a file, and names its version. It changes if an older server would misread the file.
@@ -32,9 +32,9 @@ type fileHeader struct {
 	Gaps    []gap             `json:"gaps,omitempty"`
 }
 
-// Save writes the timeline of a cluster's server.
-func (t *Timeline) Save(w io.Writer, cluster string) error {
-	s, _ := t.copyState()
+// Save writes the events of a cluster's server.
+func (st *Store) Save(w io.Writer, cluster string) error {
+	s, _ := st.copyState()
 	header := fileHeader{Cluster: cluster, End: s.end, Gaps: s.gaps}
 	for c, q := range s.queues {
 		header.Evicted[c] = q.evicted
@@ -56,8 +56,8 @@ func (t *Timeline) Save(w io.Writer, cluster string) error {
 	return err
 }
 
-// Load fills an empty timeline with what [Timeline.Save] wrote. After an error, it is still empty.
-func (t *Timeline) Load(file []byte, cluster string) error {
+// Load fills an empty store with what [Store.Save] wrote. After an error, it is still empty.
+func (st *Store) Load(file []byte, cluster string) error {
 	header, body, err := splitFile(file)
 	if err != nil {
 		return err
@@ -65,23 +65,23 @@ func (t *Timeline) Load(file []byte, cluster string) error {
 	if header.Cluster != cluster {
 		return fmt.Errorf("the events belong to cluster %.80q, not %s", header.Cluster, cluster)
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.gaps = header.Gaps
-	for c := range t.queues {
-		t.queues[c].evicted = header.Evicted[c]
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.gaps = header.Gaps
+	for c := range st.queues {
+		st.queues[c].evicted = header.Evicted[c]
 	}
 	for len(body) > 0 {
 		encoded, n := protowire.ConsumeBytes(body)
 		e := &apiv1.Event{}
 		if n < 0 || proto.Unmarshal(encoded, e) != nil {
-			t.state = state{}
+			st.state = state{}
 			return errors.New("an event is malformed")
 		}
-		t.addLocked(e, bytes.Clone(encoded)) // a slice would keep the whole file in memory
+		st.addLocked(e, bytes.Clone(encoded)) // a slice would keep the whole file in memory
 		body = body[n:]
 	}
-	t.advanceLocked(header.End)
+	st.advanceLocked(header.End)
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package timeline
+package pastevents
 
 import (
 	"slices"
@@ -17,7 +17,7 @@ const framingBytes = 4
 type Query struct {
 	// Since is the period before the present. Zero means all.
 	Since time.Duration
-	// LastIndex is the newest log index to consider. The timeline must have reached it.
+	// LastIndex is the newest log index to consider. The store must have reached it.
 	LastIndex uint64
 	// Limit is the maximum number of events.
 	Limit uint32
@@ -27,8 +27,8 @@ type Query struct {
 }
 
 // List returns the newest events that match q, and the gaps among them.
-func (t *Timeline) List(q Query) *apiv1.ListEventsResponse {
-	s, now := t.copyState()
+func (st *Store) List(q Query) *apiv1.ListEventsResponse {
+	s, now := st.copyState()
 	var start uint64
 	if q.Since > 0 {
 		start = uint64(max(0, now.Add(-q.Since).UnixMilli()))

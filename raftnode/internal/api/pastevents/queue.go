@@ -1,4 +1,4 @@
-package timeline
+package pastevents
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-// Package timeline retains a server's past events of members, kinds and leaders, for ListEvents.
+// Package pastevents retains a server's past events of members, kinds and leaders, for ListEvents.
 // The ring of package events cannot do that: a burst of placements overwrites it in seconds.
 //
 // The events are no replicated state. Each server derives them from the log entries that it applies,
@@ -7,4 +7,4 @@
 // client can fill from another server.
 //
 // docs/internals/storage.md#the-events-file describes the file.
-package timeline
+package pastevents
