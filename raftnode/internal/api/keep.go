@@ -56,13 +56,13 @@ func (p *placeOp) markKept(err error) error {
 		data = map[string]string{}
 	}
 	data["kept"] = "true"
-	message := status.Convert(err).Message() + "; it is kept, so the cluster will try again until it is removed"
+	message := status.Convert(err).Message() + "; it is always-on, so the cluster will try again until it is removed"
 	return apiv1.Status(reason, message, data, retry).Err()
 }
 
 func tooManyKept(id placement.Identity) error {
 	return apimsg.Errorf(apiv1.ReasonLimitReached, apimsg.IdentityData(id),
-		"cannot keep %v: the limit of %d kept identities is reached; nothing was changed", id, snapshot.KeptMax)
+		"cannot make %v always-on: the limit of %d always-on identities is reached; nothing was changed", id, snapshot.KeptMax)
 }
 
 // ListKept returns a page of the kept identities. The page token is the last identity of the

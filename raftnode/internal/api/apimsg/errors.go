@@ -121,7 +121,7 @@ func notPlacedMessage(id placement.Identity) string { return id.String() + " is 
 func EpochMismatch(id placement.Identity, r *fsm.Result) error {
 	data := IdentityData(id)
 	if r.Entry.Epoch == 0 {
-		return Errorf(apiv1.ReasonEpochMismatch, data, "%v is kept and between two owners, so no epoch matches", id)
+		return Errorf(apiv1.ReasonEpochMismatch, data, "%v is always-on and between two owners, so no epoch matches", id)
 	}
 	data["epoch"] = strconv.FormatUint(uint64(r.Entry.Epoch), 10)
 	if r.Owner != nil {
