@@ -98,11 +98,18 @@ func (c *command) session() (id placement.SessionID) {
 	return id
 }
 
-// recall returns the retained result of the current caller's request, or nil. An earlier attempt
-// may predate CallerLevel and so have had no caller, unless it acted on an owned session.
+// recall returns the retained result of the current caller's request, or nil.
+//
+// It also looks among the results without a caller. Suppose that the caller "shop" places cart/42, the
+// response is lost, and the cluster reaches CallerLevel. The first attempt was logged without a caller,
+// but the retry carries "shop". If the retry did not find that result, it would be applied again.
+//
+// That cannot happen if owned is set, which means that the request acts on a session of this caller.
+// Such a session was opened at CallerLevel, so every attempt has had the caller.
 func (m *Machine) recall(r snapshot.RequestID, owned bool) *snapshot.Result {
 	old := m.edit.RecallIn(m.caller.scope, r)
-	if old == nil && m.caller.scope != 0 && !owned {
+	mayPredateCallers := m.caller.scope != 0 && !owned
+	if old == nil && mayPredateCallers {
 		return m.edit.Recall(r)
 	}
 	return old

@@ -1,6 +1,9 @@
-// Package fsm is berth's replicated state machine. It applies committed log entries, and produces
-// the state of the cluster and the result of each command. It does not depend on Raft, so it also
-// runs in tests, in fuzzers and on snapshot files.
+// Package fsm is berth's replicated state machine. An application does not need it: only the servers
+// run it, and clients reach them through package lookupclient. Import it to write a tool that replays
+// a log, or that plans on a snapshot file with [Predict] or [Rebalance].
+//
+// The machine applies committed log entries, and produces the state of the cluster and the result of
+// each command. It does not depend on Raft, so it also runs in tests, in fuzzers and on snapshot files.
 //
 // # Usage
 //

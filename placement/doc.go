@@ -1,7 +1,11 @@
-// Package placement defines berth's domain model: identities, the members that host them, the
-// phases of a placement, and the strategies that choose an owner. It consists of values and pure
-// functions. It reads no clock, starts no goroutine, does no I/O and uses no floating point (which
-// a compiler may fuse or reorder), so every replica makes the same decisions on every processor.
+// Package placement defines berth's domain model. An application needs only a few of its types,
+// which package lookupclient takes and returns: [Identity], [Epoch] and [MemberID]. You need more
+// only to write an adapter for an actor framework. The rest is for the servers.
+//
+// The model has identities, the members that host them, the phases of a placement, and the
+// strategies that choose an owner. It consists of values and pure functions. It reads no clock, starts
+// no goroutine, does no I/O and uses no floating point (which a compiler may fuse or reorder), so every
+// replica makes the same decisions on every processor.
 //
 // # Vocabulary
 //

@@ -1,6 +1,9 @@
-// Package snapshot holds the cluster's state in memory and on disk. A [View] is an immutable copy
-// of every placement, member and lock as of one log index. An [Editor] produces successive views.
-// [View.Encode] and [Decode] convert between a view and a snapshot file.
+// Package snapshot holds the cluster's state in memory and on disk. An application does not need it,
+// and neither do backups, which berth snapshot makes and restores. Import it to write a tool that reads
+// a snapshot file: [Decode] returns a [View], whose methods list and look up what the file holds.
+//
+// A View is an immutable copy of every placement, member and lock as of one log index. An [Editor]
+// produces successive views. [View.Encode] and Decode convert between a view and a snapshot file.
 //
 // # Views
 //
