@@ -1,6 +1,6 @@
 // Package architecture contains only tests. They check rules that the compiler does not: which
 // packages may import which, that the packages that replicas run are pure, and that every package
-// has a substantial doc comment.
+// has a doc comment.
 //
 // The main layers follow, lowest first. layers_test.go has all of them.
 //

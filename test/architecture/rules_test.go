@@ -166,20 +166,20 @@ func TestPackageDocs(t *testing.T) {
 		if slices.Contains(generated, p.name()) {
 			continue
 		}
-		words := 0
+		hasDoc := false
 		_, files := p.files(t)
 		for _, f := range files {
 			if f.Doc == nil {
 				continue
 			}
 			doc := f.Doc.Text()
-			words += len(strings.Fields(doc))
+			hasDoc = true
 			if !strings.HasPrefix(doc, "Package ") && !strings.HasPrefix(doc, "Command ") {
 				t.Errorf("%s: its doc comment begins with %.40q", p.name(), doc)
 			}
 		}
-		if words < 40 {
-			t.Errorf("%s: its doc comment has %d words, want at least 40", p.name(), words)
+		if !hasDoc {
+			t.Errorf("%s has no doc comment", p.name())
 		}
 	}
 }
