@@ -65,7 +65,7 @@ func TestInstall_Backup(t *testing.T) {
 		return m.run("export BERTH_SERVER=127.0.0.1:7420 BERTH_TLS_CA=certs/ca.crt BERTH_TLS_CERT=certs/s1.crt BERTH_TLS_KEY=certs/s1.key BERTH_TIMEOUT=1m\n" + script)
 	}
 	m.run(`berth certs s1 --host 127.0.0.1
-		` + manual(t, "install.md", "Debian and Ubuntu")[1] + `
+		` + installCertificate + `
 		sed -i -E 's/^# (tls-(cert|key|ca)|require-roles)/\1/' /etc/berth/berth.yaml
 		sed -i -E 's/^# (BERTH_TLS|BACKUP_KEEP)/\1/; s/KEEP=.*/KEEP=2/' /etc/default/berth-backup
 		systemctl start berth`)

@@ -95,7 +95,7 @@ func (m *machine) startUnits() {
 	m.run(strings.Join(manual(t, "deploy.md", "The agent under systemd"), ""))
 	wantText(t, m.property(agentUnit, "StatusText"), "has not joined")
 	m.run(manual(t, "deploy.md", "The reaper under systemd")[0])
-	m.run(manual(t, "install.md", "Debian and Ubuntu")[1] + "systemctl enable --now berth")
+	m.run(installCertificate + "systemctl enable --now berth")
 	m.await(request)
 
 	t.Log("systemctl returns when the agent is ready for signals and requests")
@@ -103,6 +103,11 @@ func (m *machine) startUnits() {
 	m.run("! grep 'that the servers reject' /run/berth.log")
 	m.awaitLog("handled SIGHUP")
 }
+
+// installCertificate installs the certificate of the server s1.
+const installCertificate = `sudo install -m 644 certs/s1.crt certs/ca.crt /etc/berth/
+sudo install -m 640 -g berth certs/s1.key /etc/berth/
+`
 
 // configureTLS gives the server its name, TLS and roles, and issues the manual's certificates.
 func (m *machine) configureTLS() {

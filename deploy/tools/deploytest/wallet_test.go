@@ -63,7 +63,7 @@ func TestInstall_Wallet(t *testing.T) {
 	m.run(postgresScript("127.0.0.1"))
 	m.configureTLS()
 	m.run(manual(t, "service.md", "systemd")[0])
-	m.run(manual(t, "install.md", "Debian and Ubuntu")[1] + "install -m 644 certs/ca.crl /etc/berth/; systemctl enable --now berth")
+	m.run(installCertificate + "install -m 644 certs/ca.crl /etc/berth/; systemctl enable --now berth")
 	// The machine reads units only from /run/units.
 	install := strings.Replace(manual(t, "service.md", "systemd")[1], "/etc/systemd/system/", "/run/units/", 1)
 	m.run("cp /tmp/wallet /tmp/wallet.service .\n" + walletVariables("127.0.0.1") + install)
