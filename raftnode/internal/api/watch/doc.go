@@ -4,7 +4,8 @@
 // Each watcher reads the server's event ring at its own pace, on the goroutine of its call, so a
 // slow client never delays the cluster. A mark tells the client the log index up to which it has
 // all events. If the ring has overwritten events that a watcher still needs, the watcher is reset:
-// it gets a snapshot of the matching records and continues after it.
+// it gets a snapshot of the matching records and continues after it. Sending it the difference
+// between two views instead would keep views alive indefinitely.
 //
 // The watchers of a [Service] share three caches, so that the cost of an event grows little with
 // their number: recent events in wire format, the placements of recently ended members, and the

@@ -1,11 +1,11 @@
 // Package isolation decides which identities and members are at fault when activations fail or
-// members die. docs/internals/architecture.md explains how it finds a poison identity.
+// members die. docs/internals/state-machine.md explains how it finds a poison identity.
 //
 // Its types read no clock, do no I/O and are not safe for concurrent use. The leader passes them
 // changes, a view and the time, and proposes the commands that they return. The evidence starts
 // empty in each tenure.
 //
-// docs/internals/architecture.md also describes when blocks stay short, when the count of crashes
+// That page also describes when blocks stay short, when the count of crashes
 // starts again, and when a member becomes unhealthy or healthy. docs/failures.md is for operators.
 //
 // # Slow and failing activations
