@@ -173,9 +173,22 @@ func (f *frontend) serveOwned(b *backend, w http.ResponseWriter, req *http.Reque
 	if !to.IsPoll {
 		defer f.warnIfOthersWaited(req, a)
 	}
+	endsAfterResponse := false
+	defer func() { // the proxy panics if the response is cut
+		if endsAfterResponse {
+			f.keys.End(a)
+		}
+	}()
 	f.callService(b, w, req, a, func(resp *http.Response) {
 		responded = true
 		f.keys.Observe(a, to, resp)
+		switch {
+		case !keys.EndsKey(to, resp):
+		case to.IsPoll || isEventStream(req, resp):
+			endsAfterResponse = true // a key that stops waits for other responses, but would cut this one
+		default:
+			f.keys.End(a)
+		}
 	})
 	if !responded {
 		f.keys.Observe(a, to, nil)

@@ -60,8 +60,7 @@ func (p *serviceProxy) serve(w http.ResponseWriter, req *http.Request, a *lookup
 		Inspect: func(resp *http.Response) error {
 			defer p.notify()
 			defer func() { r.Responded.Store(new(time.Now())) }()
-			hasEvents := strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
-			if hasEvents && req.Method == http.MethodGet {
+			if isEventStream(req, resp) {
 				r.Subscribed.Store(true)
 			}
 			return inspect(resp)
@@ -71,6 +70,11 @@ func (p *serviceProxy) serve(w http.ResponseWriter, req *http.Request, a *lookup
 		defer x.get.watch(&proxy, r).Stop()
 	}
 	proxy.ServeHTTP(w, r.HTTP)
+}
+
+// isEventStream reports whether a response is a subscription. Events in response to a POST are not.
+func isEventStream(req *http.Request, resp *http.Response) bool {
+	return req.Method == http.MethodGet && strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 }
 
 // delimiterEscaper encodes the characters at which some URL parsers end a segment. The service would

@@ -91,11 +91,21 @@ func (t *Table) Observe(a *lookupclient.Activation, to routes.Target, resp *http
 			r.denied = true
 		}
 		r.tentative = r.tentative && resp.StatusCode >= http.StatusBadRequest
-		r.ended = r.ended || (to.Releases && resp.StatusCode/100 == 2) || strings.EqualFold(resp.Header.Get(HeaderRelease), "true")
 		if to.Secret {
 			r.cookie.Follow(a.Identity, to.Creation, resp)
 		}
 	})
+}
+
+// EndsKey reports whether the service ends a key with a response.
+func EndsKey(to routes.Target, resp *http.Response) bool {
+	matchesRelease := to.Releases && resp.StatusCode/100 == 2
+	return matchesRelease || strings.EqualFold(resp.Header.Get(HeaderRelease), "true")
+}
+
+// End releases a key that the service has ended.
+func (t *Table) End(a *lookupclient.Activation) {
+	t.update(a, func(r *record) { r.ended = true })
 }
 
 // ObserveCreation records the response that has created a key, and reports whether it was the first.
