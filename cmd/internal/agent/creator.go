@@ -9,6 +9,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/agent/keys"
 	"github.com/berth/berth/cmd/internal/agent/routes"
+	"github.com/berth/berth/cmd/internal/createlabel"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -29,6 +30,16 @@ type creator struct {
 	// stop ends running. The creator then admits no more requests, and lets its keys become idle.
 	running context.Context
 	stop    context.CancelFunc
+}
+
+// labels returns the member's labels, including those that announce the kinds of --create.
+func (c *creator) labels(kinds []string) map[string]string {
+	labels, omitted := createlabel.Add(c.config.Member.Labels, kinds)
+	if len(omitted) > 0 {
+		c.report.log.Warn("too many labels to announce --create; in the file of berth kind apply, "+
+			"give these kinds the strategy prefer-local", "kinds", omitted)
+	}
+	return labels
 }
 
 // admit returns nil if a new key of kind could not be placed on member. Otherwise the caller must

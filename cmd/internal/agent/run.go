@@ -165,6 +165,7 @@ func (r *run) join() (runState, error) {
 	r.member = member
 	r.replaceIncarnation() // first, because a closed member has no incarnation
 	context.AfterFunc(r.service.Context, member.Close)
+	r.creator.prepared.Clear() // without the member's labels, berth kind apply may have changed a strategy
 	r.front.attach(r.proxy, member)
 	return stateServing, nil
 }
@@ -183,6 +184,7 @@ func (r *run) memberConfig() lookupclient.MemberConfig {
 	}
 	config := r.config.Member
 	config.Address = r.address
+	config.Labels = r.creator.labels(r.table.CreatedKinds())
 	config.Linger = lookupclient.LingerMax // the run ends it
 	config.LingerKept = r.plan.SavesOnExit
 	config.NoRejoin = true // A3: no new incarnation while these processes live
