@@ -22,8 +22,8 @@ func ReadYAMLFile(path string, mibMax int) (*yaml.Node, error) {
 	return ReadYAML(file, mibMax)
 }
 
-// ReadYAML returns the root of the only document in r, or nil if r has nothing but comments. The
-// parser handles JSON, byte-order marks, UTF-16 and CRLF.
+// ReadYAML returns the root of the only document in r, or nil if r has nothing but comments. It
+// handles JSON, byte-order marks, UTF-16 and CRLF.
 func ReadYAML(r io.Reader, mibMax int) (root *yaml.Node, _ error) {
 	text, err := io.ReadAll(io.LimitReader(r, int64(mibMax)<<20+1))
 	if err != nil {
@@ -31,6 +31,12 @@ func ReadYAML(r io.Reader, mibMax int) (root *yaml.Node, _ error) {
 	}
 	if len(text) > mibMax<<20 {
 		return nil, fmt.Errorf("the file is larger than %d MiB", mibMax)
+	}
+	if parser := newJSONParser(text); parser != nil {
+		if root, err = parser.parseValue(); err != nil || root.ShortTag() == "!!null" {
+			return nil, err
+		}
+		return root, nil
 	}
 	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var document yaml.Node
