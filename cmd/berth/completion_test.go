@@ -48,7 +48,7 @@ func TestCompletion_CoversAllCommands(t *testing.T) {
 		}
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			kind := f.Value.Type()
-			isQuantity := kind == "bool" || kind == "duration" || strings.Contains(kind, "int") || strings.HasPrefix(kind, "float")
+			isQuantity := kind == "bool" || strings.HasPrefix(kind, "duration") || strings.Contains(kind, "int") || strings.HasPrefix(kind, "float")
 			_, completes := c.GetFlagCompletionFunc(f.Name)
 			if !completes && !isQuantity && !slices.Contains(freeTextFlags, f.Name) {
 				t.Errorf("%s --%s does not complete: use cli.SetEnum, or add it to package completion or to freeTextFlags", path, f.Name)

@@ -29,12 +29,18 @@ func snapshotOften(c *raftnode.Config) { c.Seams.SnapshotEntries = 8 }
 // join starts a member that hosts the kind cart. The returned function stops it like a crash.
 func (l *statusLab) join(name placement.MemberID, kind lookupclient.Kind) (*lookupclient.Member, func()) {
 	l.t.Helper()
+	return l.joinWithLabels(name, kind, nil)
+}
+
+func (l *statusLab) joinWithLabels(name placement.MemberID, kind lookupclient.Kind, labels map[string]string) (*lookupclient.Member, func()) {
+	l.t.Helper()
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Dial: l.dial})
 	l.must(err)
 	member, err := client.Join(l.t.Context(), lookupclient.MemberConfig{
 		Name: name, Address: string(name) + ":80", Kinds: map[string]lookupclient.Kind{"cart": kind}, Now: func() time.Duration {
 			return time.Duration(raftnodetest.Now())
 		},
+		Labels: labels,
 	})
 	l.must(err)
 	return member, func() {
@@ -131,6 +137,42 @@ func TestEvents_Incident(t *testing.T) {
 		l.Servers[0].Kill()
 		l.Servers[1].Kill()
 		l.expect("events --consistency stale --server s3:7420", 0, "member-left", "it may be old")
+		time.Sleep(5 * time.Second)
+		l.expect("events"+allServers, 4, "--consistency stale")
+		l.expect("events -o json --server s3:7420", 4, `{"error":{"reason":"NO_`, "--consistency stale")
+	})
+}
+
+func TestEvents_OutageInventsNoProcess(t *testing.T) {
+	withStatusLab(t, nil, func(l *statusLab) {
+		_, stop := l.join("web-1", lookupclient.Kind{})
+		defer stop()
+		for _, s := range l.Servers {
+			s.Kill()
+		}
+		time.Sleep(7 * time.Second)
+		for _, s := range l.Servers {
+			s.Start()
+		}
+		time.Sleep(30 * time.Second)
+		l.expect("events --member web-1"+allServers, 0, "member-superseded", "a new incarnation", "!process")
+	})
+}
+
+func TestEvents_SinceTime(t *testing.T) {
+	withStatusLab(t, nil, func(l *statusLab) {
+		l.expect("kind set before --attempts 7"+allServers, 0)
+		time.Sleep(3 * time.Second)
+		start := time.Now()
+		l.expect("kind set after --attempts 7"+allServers, 0)
+		time.Sleep(3 * time.Second)
+		since := func(at time.Time) string { return "events --since " + at.Format(time.RFC3339) + allServers }
+		l.expect(since(start), 0, "kind after", "!kind before")
+		l.expect(since(start)+" --limit 2", 0, "kind after", "!omitted")
+		l.expect(since(start.Add(-time.Hour))+" --limit 1", 0, "kind after", "omitted")
+		l.expect(since(time.Now()), 0, "no event since")
+		l.expect(since(time.Now().Add(time.Hour)), 2, "is in the future")
+		l.expect("events --since yesterday -o json"+allServers, 2, "INVALID_ARGUMENT")
 	})
 }
 
@@ -227,6 +269,7 @@ func TestEvents_AfterRestore(t *testing.T) {
 		l.expect("events"+allServers, 0, "!kind before", "kind after", "warning: events may be missing up to")
 		time.Sleep(6 * time.Second)
 		l.expect("events --since 5s"+allServers, 0, "!warning")
+		l.expect("events --since "+time.Now().Format(time.RFC3339)+allServers, 0, "!warning")
 	})
 }
 

@@ -27,8 +27,12 @@ func (cmd *eventsCmd) fetch(ctx context.Context, api apiv1.ClusterClient) (*apiv
 	if hasReason(err, apiv1.ReasonUnsupportedVersion) {
 		return cmd.fetchDuringUpgrade(ctx, api)
 	}
-	if err != nil || len(list.Gaps) == 0 {
-		return list, err
+	if err != nil {
+		return nil, err
+	}
+	cmd.since.trim(list)
+	if len(list.Gaps) == 0 {
+		return list, nil
 	}
 	// Events are committed, so even a server without a leader has the right ones.
 	request := proto.CloneOf(cmd.request)
@@ -87,6 +91,7 @@ func (cmd *eventsCmd) fetchFromEach(
 			if err != nil {
 				errs = append(errs, err)
 			} else {
+				cmd.since.trim(list)
 				lists = append(lists, list)
 			}
 		})

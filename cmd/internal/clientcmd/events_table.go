@@ -14,7 +14,7 @@ import (
 )
 
 func eventsTable(r *output.Rows, events []*apiv1.Event) {
-	// The incarnation tells a process from its successor, whose events can interleave under one name.
+	// The incarnation tells a member from its successor, whose events can interleave under one name.
 	r.Row("INDEX", "TIME", "EVENT", "SUBJECT", "INCARNATION", "DETAILS")
 	for _, e := range events {
 		subject := e.Member
@@ -43,7 +43,8 @@ func eventDetails(e *apiv1.Event) string {
 	case e.Type == apiv1.Event_BLOCK_REMOVED && e.Cause == fsm.NoCause.String():
 		return "the block ran out"
 	case e.Type == apiv1.Event_MEMBER_SUPERSEDED && e.Cause == fsm.CauseJoin.String():
-		return "another process joined under its name"
+		// The cluster cannot tell a new process from one that has lost its lease.
+		return "a new incarnation joined under its name"
 	}
 	phrases := ownPhrases
 	if e.RequestId != "" { // a member's own commands and the leader's have none
@@ -73,7 +74,7 @@ var (
 	}
 	ownPhrases = map[apiv1.Event_Type]string{
 		apiv1.Event_MEMBER_DRAINING:   "drains itself, as in a shutdown",
-		apiv1.Event_MEMBER_LIVE:       "has its name back: the process that superseded it has ended",
+		apiv1.Event_MEMBER_LIVE:       "has its name back: the incarnation that superseded it has ended",
 		apiv1.Event_MEMBER_CORDONED:   "cordons itself, as before a shutdown",
 		apiv1.Event_MEMBER_SUPERSEDED: "drains itself, as in a shutdown",
 		apiv1.Event_MEMBER_EXPIRED:    "crashed or lost contact",

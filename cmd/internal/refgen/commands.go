@@ -104,6 +104,7 @@ var typeNames = map[string]string{
 	"stringSlice":    "list",
 	"stringArray":    "repeatable string",
 	"stringToString": "list",
+	"duration|time":  "duration or time",
 	"float64":        "number",
 	"int":            "integer",
 	"int32":          "integer",
