@@ -58,6 +58,9 @@ func (cmd *memberCmd) listMembers(ctx context.Context, conn grpc.ClientConnInter
 	if err != nil {
 		return err
 	}
+	if err := checkNoNegation(labels, resp.Members); err != nil {
+		return err
+	}
 	resp.Members = slices.DeleteFunc(resp.Members, func(m *apiv1.Member) bool {
 		hostsKind := kind == "" || slices.Contains(m.Kinds, kind)
 		return !hostsKind || !hasLabels(m, labels)

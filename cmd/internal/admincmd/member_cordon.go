@@ -63,11 +63,9 @@ func (cmd *cordonCmd) command(name, short string) *cobra.Command {
 }
 
 // run changes the members, waits if it should, and prints their last state.
-func (cmd *cordonCmd) run(ctx context.Context, c *lookupclient.Client, args []string) (err error) {
-	var targets []*apiv1.Member
-	if len(args) == 1 {
-		targets = []*apiv1.Member{{Name: args[0]}}
-	} else if targets, err = selectMembers(ctx, cmd.App, c, cmd.selector.labels, cmd.guard()); err != nil {
+func (cmd *cordonCmd) run(ctx context.Context, c *lookupclient.Client, args []string) error {
+	targets, err := cmd.targets(ctx, c, args)
+	if err != nil {
 		return err
 	}
 	cordon := func(ctx context.Context, m *apiv1.Member) (memberResponse, error) {
@@ -84,10 +82,19 @@ func (cmd *cordonCmd) run(ctx context.Context, c *lookupclient.Client, args []st
 	return errors.Join(err, printChanged(cmd.App, state))
 }
 
-// guard returns the strandGuard of the command, or nil if it needs none.
-func (cmd *cordonCmd) guard() strandGuard {
-	if cmd.off || cmd.force {
-		return nil
+// targets returns the member that args names, or those that have the labels.
+func (cmd *cordonCmd) targets(ctx context.Context, c *lookupclient.Client, args []string) ([]*apiv1.Member, error) {
+	if len(args) == 1 {
+		return []*apiv1.Member{{Name: args[0]}}, nil
 	}
-	return takesPlacements
+	members, err := allMembers(ctx, cmd.App, c)
+	if err != nil {
+		return nil, err
+	}
+	var guard *strandGuard
+	if !cmd.off && !cmd.force {
+		// An unhealthy member counts: a cordon stops no identity, and scripts depend on its success.
+		guard = &strandGuard{removes: takesPlacements}
+	}
+	return selectMembers(ctx, cmd.App, c, members, cmd.selector.labels, guard)
 }

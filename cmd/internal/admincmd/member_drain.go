@@ -22,6 +22,7 @@ type drainCmd struct {
 	selector labelSelector
 	force    bool
 	rate     uint32
+	hasRate  bool // --rate is given, even if it is 0
 	wait     time.Duration
 
 	warnings sync.Mutex // the drains of a label run concurrently
@@ -38,7 +39,8 @@ The drain survives leader changes and lasts until berth member undrain. It also 
 rejoins after a restart or a lost lease. To keep a member out, use berth member block.
 
 With --label, all drains start before the wait, so that identities do not move from one selected
-member to the next. A process that joins in the meantime is not drained.
+member to the next. A process that joins in the meantime is not drained. Without --rate, a member
+that already drains keeps its rate.
 
 With --wait, the member's state is printed after the wait, even if the wait times out.`
 	c.Example = `  berth member drain host-3
@@ -46,7 +48,7 @@ With --wait, the member's state is printed after the wait, even if the wait time
   berth member drain --label zone=a --wait 5m`
 	c.Flags().Uint32Var(&cmd.rate, "rate", 0, "maximum placements that each member releases per second (0: no limit)")
 	c.Flags().DurationVar(&cmd.wait, "wait", 0, "how long to wait until the members own nothing (0: do not wait)")
-	c.Flags().BoolVar(&cmd.force, "force", false, "with --label, proceed even if a kind is left without an eligible member")
+	c.Flags().BoolVar(&cmd.force, "force", false, "with --label, proceed even if a kind is left without a healthy, eligible member")
 	cli.IgnoreEnvironment(c.Flags(), "force") // a BERTH_FORCE for another command must not stop a kind
 	return c
 }
@@ -59,7 +61,9 @@ func undrainCommand(a *cli.App) *cobra.Command {
 }
 
 func (cmd *drainCmd) command(name, short string) *cobra.Command {
-	c := cli.NewCommand(name+" [NAME]", short, cmd.checkArgs, func(ctx context.Context, args []string) error {
+	var c *cobra.Command
+	c = cli.NewCommand(name+" [NAME]", short, cmd.checkArgs, func(ctx context.Context, args []string) error {
+		cmd.hasRate = c.Flags().Changed("rate")
 		if err := cmd.selector.checkKeys(); err != nil {
 			return err
 		}
@@ -103,12 +107,20 @@ func (cmd *drainCmd) drainByName(ctx context.Context, c *lookupclient.Client, na
 
 // drainByLabel is like drainByName, for all members that have the labels.
 func (cmd *drainCmd) drainByLabel(ctx context.Context, c *lookupclient.Client) error {
-	var guard strandGuard
+	members, err := allMembers(ctx, cmd.App, c)
+	if err != nil {
+		return err
+	}
+	if err := checkNoNegation(cmd.selector.labels, members); err != nil {
+		return err
+	}
+	var guard *strandGuard
 	if !cmd.off && !cmd.force {
 		// A cordoned member counts, because it still serves the identities that a drain would stop.
-		guard = func(m *apiv1.Member) bool { return m.State == apiv1.Member_LIVE }
+		isLive := func(m *apiv1.Member) bool { return m.State == apiv1.Member_LIVE }
+		guard = &strandGuard{removes: isLive, needsHealthy: true}
 	}
-	targets, err := selectMembers(ctx, cmd.App, c, cmd.selector.labels, guard)
+	targets, err := selectMembers(ctx, cmd.App, c, members, cmd.selector.labels, guard)
 	if err != nil {
 		return err
 	}
@@ -128,7 +140,11 @@ func (cmd *drainCmd) drainIncarnation(ctx context.Context, api apiv1.MembersClie
 		// The server would reject the call. The member releases everything anyway, so the wait covers it.
 		return &apiv1.DrainMemberResponse{Member: m}, nil
 	}
-	resp, err := api.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: m.Name, Incarnation: m.Incarnation, Off: cmd.off, Rate: cmd.rate})
+	req := &apiv1.DrainMemberRequest{Name: m.Name, Incarnation: m.Incarnation, Off: cmd.off, Rate: cmd.rate}
+	if !cmd.off && !cmd.hasRate {
+		req.Rate = m.DrainRate // of a running drain, because the server applies the rate of the latest call
+	}
+	resp, err := api.DrainMember(ctx, req)
 	if err != nil || resp.Member == nil || resp.Member.Incarnation == m.Incarnation {
 		return resp, err
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/csv"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -59,6 +60,22 @@ func (s *labelSelector) checkKeys() error {
 	return cli.Usagef("--label repeats the key %.80q: a member must have all the labels, so run the command once for each value", s.repeated)
 }
 
+// checkNoNegation returns a usage error for KEY!=VALUE, which would silently select nothing. A label's
+// name may end with "!", so the selector is valid if a member has that label.
+func checkNoNegation(labels map[string]string, members []*apiv1.Member) error {
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		hasKey := func(m *apiv1.Member) bool {
+			_, ok := m.Labels[key]
+			return ok
+		}
+		if strings.HasSuffix(key, "!") && !slices.ContainsFunc(members, hasKey) {
+			return cli.Usagef("invalid --label %.80q: the flag does not support !=, so run the command once for each value that you want",
+				key+"="+labels[key])
+		}
+	}
+	return nil
+}
+
 // checkArgs returns a usage error unless either a name or the flag selects the members.
 func (s *labelSelector) checkArgs(args []string) error {
 	if (len(args) == 0) == (len(s.labels) == 0) {
@@ -67,22 +84,29 @@ func (s *labelSelector) checkArgs(args []string) error {
 	return nil
 }
 
-// A strandGuard reports whether a command takes a selected member away from its kinds.
-type strandGuard func(*apiv1.Member) bool
+// A strandGuard keeps a command from leaving a kind without a member.
+type strandGuard struct {
+	// removes reports whether the command takes a selected member away from its kinds.
+	removes func(*apiv1.Member) bool
+	// needsHealthy indicates that another member counts only if it is healthy for the kind.
+	needsHealthy bool
+}
 
-// selectMembers returns the current incarnations that have the labels. Unless guard is nil, it fails if a
-// kind would have no eligible member without them.
-func selectMembers(
-	ctx context.Context, a *cli.App, c *lookupclient.Client, labels map[string]string, guard strandGuard,
-) ([]*apiv1.Member, error) {
-	call, cancel := context.WithTimeout(ctx, a.Timeout)
+// allMembers returns all incarnations, including those that have recently ended.
+func allMembers(ctx context.Context, a *cli.App, c *lookupclient.Client) ([]*apiv1.Member, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	list, err := apiv1.NewMembersClient(c.Conn()).ListMembers(call, &apiv1.ListMembersRequest{})
-	if err != nil {
-		return nil, err
-	}
+	list, err := apiv1.NewMembersClient(c.Conn()).ListMembers(ctx, &apiv1.ListMembersRequest{})
+	return list.GetMembers(), err
+}
+
+// selectMembers returns the current incarnations among members that have the labels. Unless guard is nil,
+// it fails if a kind would have no eligible member without them.
+func selectMembers(
+	ctx context.Context, a *cli.App, c *lookupclient.Client, members []*apiv1.Member, labels map[string]string, guard *strandGuard,
+) ([]*apiv1.Member, error) {
 	var selected, others []*apiv1.Member
-	for _, m := range list.Members {
+	for _, m := range members {
 		switch {
 		case m.State != apiv1.Member_LIVE && m.State != apiv1.Member_DRAINING && m.State != apiv1.Member_BLOCKED:
 		case hasLabels(m, labels):
@@ -105,19 +129,35 @@ func selectMembers(
 	if err != nil {
 		return nil, err
 	}
+	if err := guard.check(kinds.Kinds, selected, others); err != nil {
+		return nil, err
+	}
+	return selected, nil
+}
+
+// check returns an error if one of kinds needs the selected members, because none of the others can take it.
+func (g *strandGuard) check(kinds []*apiv1.Kind, selected, others []*apiv1.Member) error {
 	var stranded []string
-	for _, k := range kinds.Kinds {
-		if anyHosts(selected, k, guard) && !anyHosts(others, k, takesPlacements) {
+	for _, k := range kinds {
+		canTakeOver := func(m *apiv1.Member) bool {
+			tooSick := g.needsHealthy && slices.Contains(m.UnhealthyKinds, k.Name)
+			return takesPlacements(m) && !tooSick
+		}
+		if anyHosts(selected, k, g.removes) && !anyHosts(others, k, canTakeOver) {
 			stranded = append(stranded, k.Name)
 		}
 	}
-	if len(stranded) > 0 {
-		return nil, &cli.ExitError{
-			Status: cli.ExitOther, Hint: "start other members first, or add --force",
-			Err: fmt.Errorf("no member would be eligible for %s; nothing was changed", strings.Join(stranded, ", ")),
-		}
+	if len(stranded) == 0 {
+		return nil
 	}
-	return selected, nil
+	needed := "member"
+	if g.needsHealthy {
+		needed = "healthy member"
+	}
+	return &cli.ExitError{
+		Status: cli.ExitOther, Hint: "start other members first, or add --force",
+		Err: fmt.Errorf("no %s would be eligible for %s; nothing was changed", needed, strings.Join(stranded, ", ")),
+	}
 }
 
 // anyHosts reports whether one of the members that count hosts k, and has its required labels.
