@@ -111,6 +111,10 @@ func (cmd *kindCmd) setKind(ctx context.Context, c *lookupclient.Client, req *ap
 	if err != nil {
 		return err
 	}
+	if len(req.Require) > 0 {
+		hosts, _ := cmd.listHosts(ctx, c) // the kind has changed, so an error only costs the warning
+		defer cmd.warnOfUnmetRequire(resp.Kind, hosts)
+	}
 	return cmd.Printer.Print(resp, func(r *output.Rows) { kindTable(r, resp.Kind) })
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/placement"
 )
 
 // applyReport is the output of berth kind apply.
@@ -37,15 +36,22 @@ type settingChange struct {
 	To      string `json:"to"`
 }
 
+// applyCmd implements berth kind apply.
+type applyCmd struct {
+	*kindCmd
+	dryRun   bool
+	exitCode bool
+}
+
 func (cmd *kindCmd) applyCommand() *cobra.Command {
-	var dryRun bool
+	apply := &applyCmd{kindCmd: cmd}
 	c := cli.NewCommand("apply FILE", "Give kinds the settings in a YAML or JSON file", cobra.ExactArgs(1),
 		func(ctx context.Context, args []string) error {
 			wanted, err := readKindFile(args[0], cmd.In)
 			if err != nil {
 				return err
 			}
-			return cmd.WithClient(func(c *lookupclient.Client) error { return cmd.apply(ctx, c, wanted, dryRun) })
+			return cmd.WithClient(func(c *lookupclient.Client) error { return apply.run(ctx, c, wanted) })
 		})
 	c.Long = fmt.Sprintf(`Give each kind in a file the settings that it has there, and print each change. An omitted setting
 means its default. Kinds that the file omits stay as they are.
@@ -66,21 +72,26 @@ those of berth kind set:
       rebalance: true
       rebalanceBy: requests
 
+While an agent with --create hosts a kind, an omitted strategy means prefer-local. Another strategy,
+or rebalancing, then makes the file invalid.
+
 An invalid file changes nothing, and the exit status is 2. Otherwise each kind changes atomically, in
 the file's order. If a server rejects one, the command stops, and prints the kinds before it.
 
 A kind cannot be deleted, so check the names with --dry-run. It prints the same, and needs only the
-role reader. It does not check permissions or feature levels. With -o json, the field changed is
-true if the file changes anything.`, kindFileMiBMax)
+role reader. It stops at a kind that the caller cannot read, and checks no other permissions and no
+feature levels. With -o json, the field changed is true if the file changes anything.`, kindFileMiBMax)
 	c.Example = `  berth kind apply kinds.json --dry-run
   berth kind apply kinds.json`
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "print the changes, and make none")
+	c.Flags().BoolVar(&apply.dryRun, "dry-run", false, "print the changes, and make none")
+	c.Flags().BoolVar(&apply.exitCode, "exit-code", false, "exit with status 1 if the file differs from the cluster's settings")
+	cli.IgnoreEnvironment(c.Flags(), "exit-code") // a BERTH_EXIT_CODE for berth snapshot diff must not fail an apply
 	cmd.AddClientFlags(c)
 	return c
 }
 
-// apply changes the kinds that differ from wanted. After an error, it prints the kinds before it.
-func (cmd *kindCmd) apply(ctx context.Context, c *lookupclient.Client, wanted []*apiv1.Kind, dryRun bool) error {
+// run changes the kinds that differ from wanted. After an error, it prints the kinds before it.
+func (cmd *applyCmd) run(ctx context.Context, c *lookupclient.Client, wanted []*apiv1.Kind) error {
 	list, err := allKinds(ctx, cmd.App, c.Conn())
 	if err != nil {
 		return err
@@ -89,39 +100,87 @@ func (cmd *kindCmd) apply(ctx context.Context, c *lookupclient.Client, wanted []
 	for _, k := range list.Kinds {
 		current[k.Name] = k
 	}
+	hosts, err := cmd.listHosts(ctx, c)
+	if err != nil {
+		return err
+	}
+	if err := hosts.chooseStrategies(wanted); err != nil {
+		return err
+	}
 	var report applyReport
-	var unhosted []string
 	for _, want := range wanted {
 		plan := planKind(current[want.Name], want)
-		if plan.Changed && !dryRun {
-			if err = cmd.replaceSettings(ctx, apiv1.NewKindsClient(c.Conn()), want); err != nil {
-				cmd.Advise("stopped at the kind " + want.Name + "; the kinds after it were not applied")
-				break
-			}
+		if err = cmd.execute(ctx, c, plan, want); err != nil {
+			cmd.Advise("stopped at the kind " + want.Name + "; the kinds after it were not applied")
+			break
 		}
 		report.Kinds = append(report.Kinds, plan)
 		report.Changed = report.Changed || plan.Changed
-		if current[want.Name].GetMembers() == 0 {
-			unhosted = append(unhosted, want.Name)
-		}
+	}
+	if report.Changed && !cmd.dryRun {
+		err = withoutUnchangedClaim(err)
 	}
 	err = errors.Join(err, output.List(&cmd.Printer, report, report.Kinds, report.table))
+	cmd.advise(wanted[:len(report.Kinds)], current, hosts)
+	if err == nil && cmd.exitCode && report.Changed {
+		return &cli.ExitError{Status: cli.ExitOther}
+	}
+	return err
+}
+
+// execute makes the changes of a plan. In a dry run, it only checks that the plan is true.
+func (cmd *applyCmd) execute(ctx context.Context, c *lookupclient.Client, plan kindPlan, want *apiv1.Kind) error {
+	switch {
+	case cmd.dryRun && plan.Created:
+		return cmd.checkReadable(ctx, c, want.Name)
+	case cmd.dryRun || !plan.Changed:
+		return nil
+	}
+	return cmd.replaceSettings(ctx, apiv1.NewKindsClient(c.Conn()), want)
+}
+
+// checkReadable fails if the caller is limited to other kinds. The list of kinds silently omits such a
+// kind, so it would seem to be new, but a server rejects a request that names it.
+func (cmd *applyCmd) checkReadable(ctx context.Context, c *lookupclient.Client, kind string) error {
+	ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
+	defer cancel()
+	_, err := apiv1.NewPlacementsClient(c.Conn()).List(ctx, &apiv1.ListRequest{Kind: kind, PageSize: 1})
+	return err
+}
+
+// withoutUnchangedClaim removes the words from a server's error that hold only for its last call.
+func withoutUnchangedClaim(err error) error {
+	call, ok := errors.AsType[*lookupclient.Error](err)
+	if !ok {
+		return err
+	}
+	reworded := *call
+	reworded.Message = strings.Replace(call.Message, "; nothing was changed", "", 1)
+	return &reworded
+}
+
+// advise points out what may be a mistake in the kinds that were printed.
+func (cmd *applyCmd) advise(printed []*apiv1.Kind, current map[string]*apiv1.Kind, hosts kindHosts) {
+	var unhosted []string
+	for _, k := range printed {
+		cmd.warnOfUnmetRequire(k, hosts)
+		if current[k.Name].GetMembers() == 0 {
+			unhosted = append(unhosted, k.Name)
+		}
+	}
 	if unhosted != nil {
 		cmd.Advise("no live member hosts " + strings.Join(unhosted, ", ") + "; check the spelling, because a kind cannot be deleted")
 	}
-	if dryRun {
-		cmd.Advise("dry run: nothing was changed, and permissions and feature levels were not checked")
+	if cmd.dryRun {
+		cmd.Advise("dry run: nothing was changed, and write permissions and feature levels were not checked")
 	}
-	return err
 }
 
 // planKind compares a kind with its wanted settings. have is nil if the kind does not exist.
 func planKind(have, want *apiv1.Kind) kindPlan {
 	plan := kindPlan{Name: want.Name, Created: have == nil}
 	if plan.Created {
-		var defaults placement.KindSettings
-		defaults.Normalize()
-		have = kindSettings(want.Name, defaults)
+		have = defaultKind(want.Name)
 	}
 	for _, f := range kindFields {
 		// Compare values, because different labels can have the same text.

@@ -66,11 +66,17 @@ func parseSettle(s *placement.KindSettings, n *yaml.Node) error {
 }
 
 func parseMemberCapacity(s *placement.KindSettings, n *yaml.Node) (err error) {
+	if isWord(n, "unlimited") {
+		return nil
+	}
 	s.MemberCapacity, err = numberOf(n, 0, math.MaxUint32)
 	return err
 }
 
 func parseMinMembers(s *placement.KindSettings, n *yaml.Node) (err error) {
+	if isWord(n, "none") {
+		return nil
+	}
 	s.MinMembers, err = numberOf(n, 0, placement.MinMembersMax)
 	return err
 }
@@ -93,6 +99,9 @@ func parseRebalance(s *placement.KindSettings, n *yaml.Node) error {
 }
 
 func parseConfirmWithin(s *placement.KindSettings, n *yaml.Node) error {
+	if isWord(n, "default") {
+		return nil
+	}
 	text, err := cli.ScalarText(n)
 	if err != nil {
 		return err
@@ -111,6 +120,9 @@ func parseConfirmWithin(s *placement.KindSettings, n *yaml.Node) error {
 }
 
 func parseRequire(s *placement.KindSettings, n *yaml.Node) error {
+	if isWord(n, "none") {
+		return nil
+	}
 	n = cli.ResolveAlias(n)
 	if n.Kind != yaml.MappingNode {
 		return errors.New("want labels such as {zone: a}, or {} for none")
@@ -137,6 +149,12 @@ func parseRequire(s *placement.KindSettings, n *yaml.Node) error {
 	}
 	s.Require = only.Require
 	return nil
+}
+
+// isWord reports whether n is the word that the command prints for a setting's zero value.
+func isWord(n *yaml.Node, word string) bool {
+	_, err := enumOf(n, word)
+	return err == nil
 }
 
 func enumOf(n *yaml.Node, names ...string) (string, error) {

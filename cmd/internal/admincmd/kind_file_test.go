@@ -43,7 +43,9 @@ kinds:
 	indented, err1 := output.Marshal(list, true)
 	compact, err2 := output.Marshal(list, false)
 	utf16, err3 := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(indented)
-	if err := errors.Join(err1, err2, err3); err != nil {
+	escaped := "\t" + strings.ReplaceAll(string(indented), "/", `\/`)
+	escaped16, err4 := unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewEncoder().String(escaped)
+	if err := errors.Join(err1, err2, err3, err4); err != nil {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
@@ -54,11 +56,34 @@ kinds:
 		"compact JSON":         string(compact),
 		"JSON with tabs":       strings.ReplaceAll(string(indented), "  ", "\t"),
 		"JSON from PowerShell": string(utf16),
+		"JSON from PHP":        escaped,
+		"the same with a BOM":  "\ufeff" + escaped,
+		"the same in UTF-16":   escaped16,
 	} {
 		got, err := readKindFile("-", strings.NewReader(text))
 		if err != nil || len(got) != 1 || !proto.Equal(got[0], want) {
 			t.Errorf("%s: got %v, %v, want %v", name, got, err, want)
 		}
+	}
+}
+
+func TestReadKindFile_JSONStrings(t *testing.T) {
+	got, err := readKindFile("-", strings.NewReader(`{"kinds": [{"name": "null", "require": {"team": "\ud83d\ude80", "version": 1.10, "gpu": ""}}]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := fmt.Sprint(got[0].Name, got[0].Require), "nullmap[gpu: team:\U0001f680 version:1.10]"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestReadKindFile_PrintedDefaults(t *testing.T) {
+	want, text := defaultKind("cart"), "kinds:\n- name: cart\n"
+	for _, f := range kindFields {
+		text += fmt.Sprintf("  %s: %s\n", f.key, f.text(want))
+	}
+	if got, err := readKindFile("-", strings.NewReader(text)); err != nil || !proto.Equal(got[0], want) {
+		t.Errorf("%s: got %v, %v, want %v", text, got, err, want)
 	}
 }
 
@@ -73,6 +98,11 @@ func TestReadKindFile_Errors(t *testing.T) {
 		{"kinds: []\nkinds: []", "line 2: kinds is already set on line 1"},
 		{"kinds: []\n---\nkinds: []", "line 3: the file has a second YAML document"},
 		{`{"kinds": [{"name": "cart"}`, "did not find expected"},
+		{"\t{\"kinds\": [\r\n{\"name\": \"cart\",\r\n\r\n\"attempts\": 0}]}", "line 4: invalid attempts"},
+		{"{\"kinds\": [],\n\"kinds\": []}", "line 2: kinds is already set on line 1"},
+		{`{"kinds": [{"name": "cart", "strategy": null}]}`, "the value is missing"},
+		{"{\"kinds\": [{\"name\": \"cart\", \"require\": {\"city\": \"K\xf6ln\"}}]}", "UTF-8"},
+		{"null", "is empty"},
 		{"kinds:\n- attempts: 1", "line 2: the kind has no name"},
 		{"kinds:\n- name: a b", "line 2: invalid name"},
 		{"kinds:\n- name: cart\n- name: cart", "line 3: the kind cart is already on line 2"},

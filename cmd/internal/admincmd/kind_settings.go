@@ -36,6 +36,13 @@ func kindSettings(name string, s placement.KindSettings) *apiv1.Kind {
 	return k
 }
 
+// defaultKind returns a kind that has the default settings.
+func defaultKind(name string) *apiv1.Kind {
+	var defaults placement.KindSettings
+	defaults.Normalize()
+	return kindSettings(name, defaults)
+}
+
 // customSettings returns the kinds whose settings differ from the defaults.
 func customSettings(v *snapshot.View) (list []*apiv1.Kind) {
 	var plain placement.KindSettings
