@@ -1,5 +1,5 @@
 // Command fleet runs the members that the console's tests and benchmark need, and that berth host
-// cannot be: many in one process, with alarms. It prints "ready" once it has placed
+// cannot be: many in one process, with alarms, or failing. It prints "ready" once it has placed
 // its identities, and then runs until it is killed.
 package main
 
@@ -26,6 +26,7 @@ var (
 	kindList   = flag.String("kinds", "cart", "kinds to host, comma-separated")
 	placements = flag.Int("placements", 0, "identities to place, divided equally among the kinds")
 	alarms     = flag.Int("alarms", 0, "identities of each kind that get an alarm; that of the key 0 is due and fails")
+	failing    = flag.Bool("failing", false, "fail every activation")
 )
 
 // membersPerClient keeps the streams of a connection below the server's limit.
@@ -83,11 +84,16 @@ func identity(kind string, i int) placement.Identity {
 }
 
 func join(ctx context.Context, kinds []string) (f fleet, err error) {
+	errDown := errors.New("the <b>database</b> is down")
+	callbacks := lookupclient.Kind{Alarm: func(context.Context, *lookupclient.Activation) (time.Time, error) {
+		return time.Time{}, errDown
+	}}
+	if *failing {
+		callbacks.Activate = func(context.Context, *lookupclient.Activation) error { return errDown }
+	}
 	hosted := map[string]lookupclient.Kind{}
 	for _, kind := range kinds {
-		hosted[kind] = lookupclient.Kind{Alarm: func(context.Context, *lookupclient.Activation) (time.Time, error) {
-			return time.Time{}, errors.New("the <b>database</b> is down")
-		}}
+		hosted[kind] = callbacks
 	}
 	f = fleet{}
 	var client *lookupclient.Client

@@ -2,7 +2,9 @@
 
 import { h, patch } from "./dom.js";
 import { notify } from "./feed.js";
-import { count, plural, timestamp } from "./format.js";
+import { labelTexts } from "./fleet.js";
+import { count, plural, timestamp, words } from "./format.js";
+import { LiveIncarnations, memberTypes, shownType } from "./memberevents.js";
 import { Tail } from "./tail.js";
 import { badge, empty, identityLink, loading, lockLink, memberLink, muted, note, table, tableRow, userText } from "./widgets.js";
 
@@ -16,7 +18,7 @@ const drawBehindMs = 3000;
 /** @type {import("./widgets.js").Column<ClusterEvent>[]} */
 const columns = [
   ["Time", (e) => timestamp(e.time), "time"],
-  ["Event", (e) => badge(e.type), "type"],
+  ["Event", eventBadge, "type"],
   ["Subject", subject, "text"],
   ["Member", (e) => memberLink(e.member), "nowrap"],
   ["Details", eventDetails, "text"],
@@ -24,10 +26,16 @@ const columns = [
 ];
 
 /** @param {ClusterEvent} e */
+function eventBadge(e) {
+  if (!e.liveIncarnation) return badge(shownType(e));
+  return h("span", { class: "badge plain" }, words(e.type).replace("member", "old incarnation"));
+}
+
+/** @param {ClusterEvent} e */
 function subject(e) {
   if (e.key) return identityLink(e);
   if (e.lock) return lockLink(e.lock);
-  return e.session ? `session ${e.session}` : userText(e.kind ?? e.server ?? e.member);
+  return e.session ? `session ${e.session}` : userText(e.kind ?? e.server);
 }
 
 /**
@@ -38,12 +46,15 @@ export function eventDetails(e) {
   const details = [
     e.epoch && `${e.lock ? "token" : "epoch"} ${e.epoch}`,
     e.lock && e.session && `session ${e.session}`,
+    e.type.startsWith("MEMBER_") && e.incarnation && `incarnation ${e.incarnation}`,
+    ...labelTexts(e.joined?.labels),
     e.term && `term ${e.term}`,
     e.placements && plural(e.placements, "placement"),
     e.reason,
     /^(STOPPING|UNSETTLED|REMOVED|SESSION_ENDED)$/.test(e.type) && e.cause && e.cause !== "none" && `cause: ${e.cause}`,
     e.type.startsWith("MEMBER_") && e.requestId && e.cause !== "join" && "an operator's command",
     e.caller && `by ${e.caller}`,
+    e.liveIncarnation && [badge("live"), ` as incarnation ${e.liveIncarnation}`],
   ].filter(Boolean);
   return [muted(details.map((d, i) => [i > 0 && " · ", h("bdi", {}, d)])), e.failure && h("small", { class: "failure" }, h("bdi", {}, e.failure))];
 }
@@ -75,8 +86,15 @@ export function eventList({ title, filter, rowsMax }, signal) {
   let timer = 0;
   let drawnAt = Date.now();
 
+  const hasAllMemberEvents = !filter.types || filter.types === memberTypes;
+  const incarnations = new LiveIncarnations();
+
   /** @param {Entry[]} entries */
   function deliver(entries) {
+    for (const entry of entries) {
+      if ("gap" in entry) incarnations.forget();
+      else if (hasAllMemberEvents) entry.liveIncarnation = incarnations.observe(entry);
+    }
     received += entries.filter((e) => !("gap" in e)).length;
     waiting = waiting.concat(entries).slice(-rowsMax);
     timer ||= setTimeout(() => {

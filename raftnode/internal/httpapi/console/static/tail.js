@@ -4,6 +4,7 @@
 import { ApiError, asApiError, getJSON, query, request, statusError } from "./api.js";
 import { notify, pause } from "./feed.js";
 import { timestamp } from "./format.js";
+import { translateTypes } from "./memberevents.js";
 
 /** @import {ClusterEvent, EventList, Mark, WatchMessage} from "./types.js" */
 
@@ -58,7 +59,9 @@ export class Tail {
   /** Whether the server is known to have newer events than those delivered. */
   behind = false;
 
+  /** @type {Record<string, string>} */
   #filter;
+  #matches; // the part of the filter that the server cannot apply
   #receiver;
   /** @type {Mark | undefined} where to resume; without an index, at the present */
   #position;
@@ -71,7 +74,9 @@ export class Tail {
    * @param {AbortSignal} signal stops the tail
    */
   constructor(filter, receiver, signal) {
-    this.#filter = filter;
+    const { types, matches } = translateTypes(filter.types ?? "");
+    this.#filter = { ...filter, types };
+    this.#matches = matches;
     this.#receiver = receiver;
     void this.#run(signal);
   }
@@ -159,7 +164,10 @@ export class Tail {
       this.updated = Date.now();
       this.truncated = Boolean(list.more ?? list.gaps);
       this.#cluster = list.cluster;
-      this.#receiver.deliver(entriesOf(list));
+      const events = list.events?.filter(this.#matches) ?? [];
+      const limitHidesMatches = list.more && events.length < (list.events?.length ?? 0);
+      if (limitHidesMatches) this.#receiver.deliver([{ gap: "Earlier events are not shown. berth events lists more." }]);
+      this.#receiver.deliver(entriesOf({ ...list, events }));
       notify();
       return { index: list.read.index };
     } catch (error) {
@@ -181,7 +189,7 @@ export class Tail {
     const last = complete.at(-1);
     if (mark) this.#position = { index: mark.index ?? "0", generation: mark.generation ?? 0 };
     else if (last) this.#position = { ...this.#position, index: last.index };
-    this.#receiver.deliver(complete);
+    this.#receiver.deliver(complete.filter(this.#matches));
     return events.slice(end);
   }
 

@@ -50,7 +50,7 @@ export function consoleLink({ name, httpAddress }) {
 }
 
 const tones = Object.entries({
-  good: /^(live|uncordoned|settled|reachable|holds|joined|granted|opened)$/,
+  good: /^(live|healthy|uncordoned|settled|reachable|holds|joined|granted|opened)$/,
   warn: /^(draining|cordoned|pending|stopping|superseded|tombstone|unsettled|waits|queued|ending|holding|paused|automatic)$/,
   bad: /^(blocked|expired|failed|unreachable|lost|broken|throttled|unhealthy|failing|overdue)$/,
   info: /^(leader|placed|moved|moving|changed)$/,

@@ -1,6 +1,7 @@
 // The past events of members, kinds and leaders, followed by a live tail of all events.
 
 import { eventList } from "../eventlist.js";
+import { memberTypes } from "../memberevents.js";
 import { form } from "../widgets.js";
 
 /** @import {Context, Page} from "../main.js" */
@@ -10,9 +11,9 @@ const rowsMax = 500;
 /** @type {[types: string, label: string][]} */
 const typeGroups = [
   ["", "All"],
-  ["failed,member_expired,member_blocked,lock_lost,retry_throttled,leader_changed", "Problems"],
+  ["failed,member_expired,member_blocked,member_unhealthy,lock_lost,retry_throttled,leader_changed", "Problems"],
   ["placed,moved,settled,failed,stopping,unsettled,removed", "Placements"],
-  ["member_joined,member_draining,member_blocked,member_superseded,member_live,member_cordoned,member_uncordoned,member_left,member_expired", "Members"],
+  [memberTypes, "Members"],
   ["session_opened,session_ended,lock_queued,lock_granted,lock_released,lock_lost", "Locks and sessions"],
   ["kind_changed,block_added,block_removed,retry_throttled", "Kinds and blocks"],
   ["leader_changed", "Leader changes"],
