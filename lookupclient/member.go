@@ -56,8 +56,11 @@ type MemberConfig struct {
 	// Kinds that have a capacity, prefer local members or settle on placement are not handed over.
 	// Leave stops the rest as usual. It does so early if the cluster or the other members are in trouble,
 	// or if the remaining calls of [Kind.Deactivate] would need over a third of the lease, with the handlers
-	// that they wait for. It judges that by recent calls. If the servers fail during a hand-over, a
-	// handler and save that unexpectedly need over half of the lease can lose their unsaved state.
+	// that they wait for. It judges that by recent calls.
+	//
+	// Like Linger, it postpones the saves of Deactivate, so the database and any sidecar must outlast it.
+	// If the servers fail meanwhile, a handler and save that unexpectedly need over half of the lease can
+	// lose their unsaved state too. A [State] has none.
 	HandOver time.Duration
 	// Load, if not nil, returns how busy the member is, for the kinds that the leader rebalances.
 	// All members must use the same unit, such as requests per second or bytes of state. The default

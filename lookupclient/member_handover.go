@@ -22,7 +22,9 @@ import (
 const (
 	// waveSize is how many identities have no owner at a time. They share log entries and statements.
 	waveSize = 128
-	// waveTimeout limits the saves, releases and placements of a wave.
+	// firstPart is how many identities are placed before anything is known about the other members' speed.
+	firstPart = 8
+	// waveTimeout limits the saves, the releases and the first part of a wave, and then each further part.
 	waveTimeout = 2 * time.Second
 	// waveHandlerWait is how long a wave waits for handlers. A slower identity is left to its next request.
 	waveHandlerWait = 100 * time.Millisecond
@@ -38,7 +40,7 @@ const (
 	handOverInterrupted handOverEnd = "interrupted" // by EndLinger, Close or the context of Leave
 	handOverNoLeader    handOverEnd = "no_leader"   // the stream is down, the cordon is late, or half of the lease has passed
 	handOverSlowSaves   handOverEnd = "slow_saves"  // the remaining saves would not fit into half of the lease
-	handOverNoMember    handOverEnd = "no_member"   // no other member takes one of the kinds
+	handOverNoMember    handOverEnd = "no_member"   // no other member takes one of the kinds in use
 	handOverFailed      handOverEnd = "failed"      // a wave was too slow, or was not placed
 )
 
@@ -50,7 +52,8 @@ type handOver struct {
 	ctx      context.Context // of the calls to the cluster; nil until the hand-over begins
 	cancel   context.CancelFunc
 	until    time.Time
-	hasSaves bool // an activation's kind has a Deactivate
+	hasSaves bool            // an activation's kind has a Deactivate
+	inUse    map[string]bool // the kinds that had an activation at the beginning
 
 	rest       []waveEntry     // for the next waves
 	samples    int             // how many of them the first wave takes in any case, unless there is a LeaveRate
@@ -68,7 +71,9 @@ type handOver struct {
 type wave struct {
 	entries        []waveEntry
 	began, savedAt time.Time // savedAt is zero until the saves have finished
+	timeoutAt      time.Time
 	isPlacing      bool
+	unplaced       []placement.Identity // for its next parts
 }
 
 type waveEntry struct {
@@ -105,6 +110,7 @@ func (h *handOver) begin() {
 	h.total = l.table.counts().activations
 	h.rest, h.samples = chooseActivations(l.table, l.m.config.Now())
 	h.hasSaves = l.table.countUnsaved()
+	h.inUse = kindsInUse(l.table)
 }
 
 // whyEnd returns why the hand-over must not go on, or "".
@@ -144,7 +150,7 @@ func (h *handOver) isCordonLate(now time.Time) bool {
 }
 
 func (h *handOver) isWaveLate(now time.Time) bool {
-	return h.wave != nil && now.Sub(h.wave.began) >= waveTimeout
+	return h.wave != nil && !now.Before(h.wave.timeoutAt)
 }
 
 // end ends the hand-over, or records that the linger has ended without one.
@@ -175,7 +181,7 @@ func (h *handOver) askKinds() {
 	m := h.loop.m
 	h.askedKinds = true
 	m.tasks.Go(func() {
-		suitable, err := chooseKinds(h.ctx, m)
+		suitable, err := chooseKinds(h.ctx, m, h.inUse)
 		m.post(func() {
 			h.suitable, h.failure = suitable, err
 			h.rest = slices.DeleteFunc(h.rest, func(e waveEntry) bool { return !suitable[e.Identity.Kind] })
@@ -195,7 +201,7 @@ func (h *handOver) waveLimit() int {
 
 // stopWave begins to stop the next activations.
 func (h *handOver) stopWave(now time.Time) {
-	h.wave = &wave{began: now}
+	h.wave = &wave{began: now, timeoutAt: now.Add(waveTimeout)}
 	for limit := h.waveLimit(); len(h.rest) > 0 && len(h.wave.entries) < limit; h.rest = h.rest[1:] {
 		if e := h.rest[0]; h.loop.table.stopForLeave(e.Activation) {
 			h.wave.entries = append(h.wave.entries, e)
@@ -219,19 +225,29 @@ func (h *handOver) isWaveReleased(now time.Time) bool {
 	return !slices.ContainsFunc(w.entries, func(e waveEntry) bool { return t.reports.Has(keyOf(e.Activation)) })
 }
 
-// placeWave places the released identities of the wave.
+// placeWave begins to place the released identities of the wave.
 func (h *handOver) placeWave() {
-	m := h.loop.m
-	h.wave.isPlacing = true
-	var ids []placement.Identity
-	for _, e := range h.wave.entries {
+	w := h.wave
+	w.isPlacing = true
+	for _, e := range w.entries {
 		if e.isBusy && h.suitable[e.Identity.Kind] && e.state() == stateStopped {
-			ids = append(ids, e.Identity)
+			w.unplaced = append(w.unplaced, e.Identity)
 		}
 	}
+	h.placePart()
+}
+
+// placePart places at most as many identities as the hand-over has placed so far: 8, 8, 16, 32 and so on.
+// A placement cannot be withdrawn, so a whole wave would keep a slow member from the identities that
+// requests are waiting for.
+func (h *handOver) placePart() {
+	m, w := h.loop.m, h.wave
+	size := min(len(w.unplaced), max(firstPart, h.placed))
+	part := w.unplaced[:size]
+	w.unplaced = w.unplaced[size:]
 	m.tasks.Go(func() {
-		placed, err := placeAhead(h.ctx, m.client, ids)
-		m.post(func() { h.onWavePlaced(placed, err) })
+		placed, err := placeAhead(h.ctx, m.client, part)
+		m.post(func() { h.onPartPlaced(placed, err) })
 	})
 }
 
@@ -256,14 +272,21 @@ func placeAhead(ctx context.Context, c *Client, ids []placement.Identity) (place
 	return placed, err
 }
 
-// onWavePlaced ends the wave, and begins the pause.
-func (h *handOver) onWavePlaced(placed int, err error) {
+// onPartPlaced places the next part. After the last, it ends the wave and begins the pause.
+func (h *handOver) onPartPlaced(placed int, err error) {
 	if h.ctx.Err() != nil {
 		return // the hand-over has ended
 	}
 	now := time.Now()
-	pause := h.pause(now)
 	h.placed += placed
+	if err == nil && len(h.wave.unplaced) > 0 {
+		if !h.isWaveLate(now) { // otherwise the next step ends the hand-over
+			h.wave.timeoutAt = now.Add(waveTimeout)
+			h.placePart()
+		}
+		return
+	}
+	pause := h.pause(now)
 	h.wave, h.nextWaveAt, h.failure = nil, now.Add(pause), err
 	time.AfterFunc(pause, func() { h.loop.m.post(func() {}) }) // the loop's own ticks are too coarse
 }

@@ -72,10 +72,19 @@ func chooseActivations(t *activationTable, now time.Duration) (list []waveEntry,
 	return append(first, rest...), len(first)
 }
 
+// kindsInUse returns the kinds that have an activation.
+func kindsInUse(t *activationTable) map[string]bool {
+	inUse := map[string]bool{}
+	for _, a := range t.activations {
+		inUse[a.Identity.Kind] = true
+	}
+	return inUse
+}
+
 // chooseKinds returns the kinds for which a placement without a request helps, and does no harm. It
-// returns ErrNoMember if no other member takes one of the kinds, because the cordon then lengthens that
-// kind's outage.
-func chooseKinds(ctx context.Context, m *Member) (map[string]bool, error) {
+// returns ErrNoMember if no other member takes a kind that is in use, because the cordon then lengthens
+// that kind's outage. An unused kind may be one that the next release has removed.
+func chooseKinds(ctx context.Context, m *Member, inUse map[string]bool) (map[string]bool, error) {
 	kinds, err := m.kindSettings(ctx)
 	if err != nil {
 		return nil, err
@@ -92,7 +101,7 @@ func chooseKinds(ctx context.Context, m *Member) (map[string]bool, error) {
 	}
 	suitable := map[string]bool{}
 	for _, k := range kinds {
-		if !taken[k.Name] {
+		if inUse[k.Name] && !taken[k.Name] {
 			return nil, fmt.Errorf("kind %s: %w", k.Name, ErrNoMember)
 		}
 		takesRoom := limited[k.Name] || k.MemberCapacity > 0          // which a request may need

@@ -126,6 +126,14 @@ func prolongSaves(s *traffic, busy []placement.Identity) []placement.Identity {
 	return ids
 }
 
+const report = "report"
+
+func firstProcessHostsReports(p *process, c *lookupclient.MemberConfig) {
+	if p.name == "old0" {
+		c.Kinds[report] = lookupclient.Kind{}
+	}
+}
+
 func slowLoad(context.Context, placement.Identity) error {
 	time.Sleep(300 * time.Millisecond)
 	return nil
@@ -259,14 +267,12 @@ var (
 		{name: "kind capacity", settings: lookupclient.KindUpdate{MemberCapacity: new(260)}, wantReason: "finished"},
 		{name: "settles on placement", settings: lookupclient.KindUpdate{Settle: placement.SettleOnPlace}, wantReason: "finished"},
 		{
-			name: "a kind of its own",
-			configure: func(p *process, c *lookupclient.MemberConfig) {
-				if p.name == "old0" {
-					c.Kinds["report"] = lookupclient.Kind{}
-				}
-			},
+			name:       "a kind of its own",
+			configure:  firstProcessHostsReports,
+			prepare:    func(s *traffic, _ []placement.Identity) { s.use(identities(report, "idle", 1)) },
 			wantReason: "no_member",
 		},
+		{name: "an unused kind of its own", configure: firstProcessHostsReports, wantReason: "finished", wantPlaced: most},
 		{
 			name:       "Linger",
 			configure:  func(_ *process, c *lookupclient.MemberConfig) { c.Linger = time.Second },
@@ -454,9 +460,9 @@ func TestHandOver_Conditions(t *testing.T) {
 			if len(o.reports) != 1 {
 				t.Fatalf("got the reports %v, want one", o.reports)
 			}
-			report := o.reports[0]
-			if report["reason"] != c.wantReason || shareOf(report["handed_over"].(int64)) != c.wantPlaced {
-				t.Errorf("got %v, want the reason %s, and %s handed over", report, c.wantReason, cmp.Or(c.wantPlaced, "none"))
+			got := o.reports[0]
+			if got["reason"] != c.wantReason || shareOf(got["handed_over"].(int64)) != c.wantPlaced {
+				t.Errorf("got %v, want the reason %s, and %s handed over", got, c.wantReason, cmp.Or(c.wantPlaced, "none"))
 			}
 		})
 	}
@@ -501,6 +507,35 @@ func TestHandOver_ServersGoFirst(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The replacement loads eight identities a second, and gets three requests for new ones.
+func TestHandOver_DoesNotSwampSlowReplacement(t *testing.T) {
+	runTraffic(t, handOver, func(s *traffic) {
+		old := s.start("old0")
+		s.warm(identities(cart, "busy", 150))
+		pool := make(chan struct{}, 4)
+		s.configure = append(s.configure, newProcessesLoad(func(context.Context, placement.Identity) error {
+			pool <- struct{}{}
+			defer func() { <-pool }()
+			time.Sleep(500 * time.Millisecond)
+			return nil
+		}))
+		s.start("new0")
+		s.callers.Go(func() { s.stop(old) })
+		var slowest time.Duration
+		for _, id := range identities(cart, "new", 36) {
+			time.Sleep(time.Second / 3)
+			s.callers.Go(func() {
+				began := time.Now()
+				s.request(id, 0)
+				s.locked(func() { slowest = max(slowest, time.Since(began)) })
+			})
+		}
+		if o := s.result(); o.failed > 0 || slowest >= 5*time.Second {
+			t.Errorf("got %d failed requests, and one of %v; want none, and under 5s: %v", o.failed, slowest, o.firstError)
+		}
+	})
 }
 
 func TestHandOver_WholeRollout(t *testing.T) {
