@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/berth/berth/internal/diallimit"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
@@ -112,10 +113,13 @@ func (t *Trust) Dial(ctx context.Context, address string) (net.Conn, error) {
 }
 
 // Transport returns a transport for an [httproute.Router]. It uses [Trust.Dial] for the scheme https.
+//
+// So that handshakes cannot overload the process, only a few run at a time for each address, or more if
+// it is distant. If the peer cannot be reached, the requests that wait for their turn fail together.
 func (t *Trust) Transport() *http.Transport {
 	transport := httproute.NewTransport(nil)
 	if t != nil {
-		transport.DialTLSContext = func(ctx context.Context, _, address string) (net.Conn, error) { return t.Dial(ctx, address) }
+		transport.DialTLSContext = diallimit.New(t.Dial).Dial
 	}
 	return transport
 }

@@ -142,14 +142,16 @@ func (a *Agent) serve(ctx context.Context, client *lookupclient.Client, trust *p
 func (a *Agent) listen(ctx context.Context, trust *peertls.Trust, fail func(error)) (peerAddress string, err error) {
 	c := &a.config
 	a.servers = map[*http.Server]net.Listener{}
+	hasOnePort := c.PeerListen == "" && !c.isGateway()
 	for _, port := range []struct {
 		flag, address string
+		forPeers      bool
 		handler       http.Handler
 		trust         *peertls.Trust
 	}{
-		{"listen", c.Listen, a.front.handler(c.PeerListen == "" && !c.isGateway()), nil},
-		{"peer-listen", c.PeerListen, a.front.handler(true), trust},
-		{"admin-listen", c.AdminListen, a.adminHandler(ctx), nil},
+		{"listen", c.Listen, hasOnePort, a.front.handler(hasOnePort), nil},
+		{"peer-listen", c.PeerListen, true, a.front.handler(true), trust},
+		{"admin-listen", c.AdminListen, false, a.adminHandler(ctx), nil},
 	} {
 		if port.address == "" {
 			continue
@@ -173,12 +175,17 @@ func (a *Agent) listen(ctx context.Context, trust *peertls.Trust, fail func(erro
 			}
 		}
 		server := &http.Server{
-			Handler:           httpproxy.CloseAfter(ctx, port.handler),
 			ReadHeaderTimeout: headerTimeout,
 			MaxHeaderBytes:    headerBytesMax,
 			IdleTimeout:       keepAliveTimeout,
 			ErrorLog:          a.report.httpLog,
 		}
+		var hasKeys func() bool
+		if port.forPeers {
+			hasKeys = func() bool { return a.front.memberState().Held > 0 }
+			httpproxy.CloseUnusedAtShutdown(server)
+		}
+		server.Handler = httpproxy.CloseAfter(ctx, hasKeys, port.handler)
 		a.servers[server] = l
 		go func() { fail(fmt.Errorf("--%s: %w", port.flag, server.Serve(port.trust.Listener(l)))) }()
 	}

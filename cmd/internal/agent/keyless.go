@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/berth/berth/cmd/internal/agent/routes"
+	"github.com/berth/berth/internal/diallimit"
 	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
@@ -84,9 +85,16 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	peers := t.peers.others(req.Context(), t.kind)
 	for _, peer := range peers[:min(len(peers), copiesMax)] {
 		var connected atomic.Bool
-		trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+		var demand diallimit.Demand
+		trace := &httptrace.ClientTrace{
+			GetConn: func(string) { demand.OnGetConn() },
+			GotConn: func(httptrace.GotConnInfo) {
+				demand.OnGotConn()
+				connected.Store(true)
+			},
+		}
 		attempt := rand.Text()
-		out := req.Clone(httptrace.WithClientTrace(req.Context(), trace))
+		out := req.Clone(httptrace.WithClientTrace(demand.Attach(req.Context()), trace))
 		out.URL.Host, out.Body = peer.Address, body()
 		out.Header.Set(headerRoute, anyCopyPrefix+attempt)
 

@@ -299,3 +299,21 @@ func TestStop_KeyThatStopsLateFinishesItsRequest(t *testing.T) {
 		})
 	}
 }
+
+// Another agent has an unused connection if its request got a different one during the dial.
+func TestStop_DoesNotWaitForUnusedConnection(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Member.Linger = time.Minute
+		a.start()
+		conn, err := l.dialFrom("a2")(l.Context(), "tcp", a.config.Listen)
+		if err != nil {
+			l.Fatal(err)
+		}
+		defer conn.Close()
+		began := time.Now()
+		if a.stop(); time.Since(began) > 2*time.Second {
+			l.Errorf("the stop took %v, want at most 2s", time.Since(began))
+		}
+	})
+}
