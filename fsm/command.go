@@ -327,8 +327,8 @@ func (c *SetKind) Validate() error {
 // ValidateServerName returns an error if name is invalid. The rules are the same as for a
 // [placement.MemberID].
 func ValidateServerName(name string) error {
-	var me *placement.MemberError
-	if err := placement.MemberID(name).Validate(); errors.As(err, &me) {
+	err := placement.MemberID(name).Validate()
+	if me, ok := errors.AsType[*placement.MemberError](err); ok {
 		return fmt.Errorf("server %.80q: name: %s", name, me.Rule)
 	}
 	return nil

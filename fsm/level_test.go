@@ -76,8 +76,7 @@ func TestFeatureLevel_UnsupportedStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = a.m.Apply(a.index+1, 1, AppendEntry(nil, Batch{Term: 1}, [][]byte{b}))
-	var ee *EntryError
-	if !errors.Is(err, ErrFeatureLevel) || !errors.As(err, &ee) {
+	if _, ok := errors.AsType[*EntryError](err); !errors.Is(err, ErrFeatureLevel) || !ok {
 		t.Errorf("%v, want an EntryError of ErrFeatureLevel", err)
 	}
 }

@@ -375,8 +375,7 @@ func TestMachine_StopsOnBadEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := m.Apply(2, 1, tt.data)
-		var ee *EntryError
-		if !errors.As(err, &ee) || ee.Index != 2 || tt.want != nil && !errors.Is(err, tt.want) {
+		if ee, ok := errors.AsType[*EntryError](err); !ok || ee.Index != 2 || tt.want != nil && !errors.Is(err, tt.want) {
 			t.Errorf("%s: %v, want an EntryError of %v", tt.name, err, tt.want)
 		}
 	}
@@ -408,8 +407,7 @@ func TestMachine_StopsWithoutStart(t *testing.T) {
 		for i := 0; i < len(log) && err == nil; i++ {
 			_, err = m.Apply(uint64(i+1), 1, log[i])
 		}
-		var ee *EntryError
-		if !errors.As(err, &ee) || ee.Index != 1 {
+		if ee, ok := errors.AsType[*EntryError](err); !ok || ee.Index != 1 {
 			t.Errorf("%s: %v, want an EntryError of index 1", name, err)
 		}
 	}

@@ -392,8 +392,7 @@ func TestPredict_RejectsInvalid(t *testing.T) {
 		{"invalid near member", WhatIf{Near: placement.Near{Member: "a b"}}, ""},
 	} {
 		_, err := Predict(v, tt.what)
-		var we *WhatIfError
-		if err == nil || errors.As(err, &we) != (tt.member != "") || we != nil && we.Member != tt.member {
+		if we, ok := errors.AsType[*WhatIfError](err); err == nil || ok != (tt.member != "") || we != nil && we.Member != tt.member {
 			t.Errorf("%s: got %v, want an error for member %q", tt.name, err, tt.member)
 		}
 	}

@@ -104,8 +104,8 @@ func (c *Client) pollContext(ctx context.Context) (context.Context, context.Canc
 // unknown outcome, if an earlier call has already started the operation. waitsFor is what the
 // earlier call reported, or empty if there was none.
 func markOutcomeUnknown(err error, what, waitsFor string) error {
-	var e *Error
-	if waitsFor == "" || !errors.As(err, &e) || (!e.isUnavailable() && !errors.Is(e, ErrOverloaded)) {
+	e, ok := errors.AsType[*Error](err)
+	if waitsFor == "" || !ok || (!e.isUnavailable() && !errors.Is(e, ErrOverloaded)) {
 		return err
 	}
 	unknown := *e

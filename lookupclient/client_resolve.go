@@ -205,8 +205,8 @@ func (c *Client) lookUpOrPlace(
 			return c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created, nil
 		}
 		// The caller needs an owner now, whatever became of an earlier placement or attempt.
-		var e *Error
-		forgotten := errors.As(err, &e) && e.Metadata[rpcinfo.ForgottenKey] != ""
+		e, isError := errors.AsType[*Error](err)
+		forgotten := isError && e.Metadata[rpcinfo.ForgottenKey] != ""
 		placeAgain := forgotten || errors.Is(err, ErrFenced)
 		if !placeAgain || ctx.Err() != nil {
 			return Placement{}, false, err

@@ -129,8 +129,8 @@ func (s *clientStream) RecvMsg(m any) error {
 		return err
 	}
 	err = s.conn.streamError(s.callerCtx, s.conn.cluster.SkipForeignCluster(s.route.Server(), s.route.WrapError(err)))
-	var e *Error
-	if server := s.route.Server(); server != "" && errors.As(err, &e) && e.Reason == apiv1.ReasonNoLeader {
+	e, ok := errors.AsType[*Error](err)
+	if server := s.route.Server(); server != "" && ok && e.Reason == apiv1.ReasonNoLeader {
 		s.conn.cluster.Servers.MarkUnhealthy(server) // open the next stream on another server
 		s.conn.cluster.Prober.Probe(server)
 	}

@@ -195,8 +195,8 @@ func (e *Error) Since() time.Time {
 // isForeign reports whether err means that a session or a member's name belongs to another caller.
 // Only the leader decides that, so no other server would accept the call.
 func isForeign(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Reason == apiv1.ReasonPermissionDenied && e.Metadata["owner"] != ""
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Reason == apiv1.ReasonPermissionDenied && e.Metadata["owner"] != ""
 }
 
 // errCallTimeout is the cause of a context that limits one of several calls made by a method. It

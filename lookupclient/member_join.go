@@ -101,8 +101,8 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 // open one. inc is the incarnation that the message tried to resume, or nil for a Join.
 func (l *memberLoop) handleSearchResult(s *leaderdial.Stream, err error, inc *leaseclock.Lease) {
 	if err != nil {
-		var e *Error
-		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e) || isForeign(e)) {
+		e, ok := errors.AsType[*Error](err)
+		if ok && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e) || isForeign(e)) {
 			// No server will ever accept this member. If the cluster was replaced, the member's
 			// activations mean nothing to the new one.
 			l.m.client.conn.config.Logger.Warn("member is stopping permanently",

@@ -42,8 +42,7 @@ func TestParseIdentity(t *testing.T) {
 			}
 			continue
 		}
-		var ie *IdentityError
-		if !errors.As(err, &ie) || !strings.Contains(ie.Rule, tt.rule) {
+		if ie, ok := errors.AsType[*IdentityError](err); !ok || !strings.Contains(ie.Rule, tt.rule) {
 			t.Errorf("ParseIdentity(%q) = %v, want an IdentityError with %q", tt.text, err, tt.rule)
 		}
 	}

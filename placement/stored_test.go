@@ -21,8 +21,7 @@ func TestStoredActivation_Validate(t *testing.T) {
 		{StoredActivation{"m1", strings.Repeat("p", RefBytesMax+1)}, "ref"},
 	} {
 		err := tt.a.Validate()
-		var e *MemberError
-		if tt.field == "" && err != nil || tt.field != "" && (!errors.As(err, &e) || e.Field != tt.field) {
+		if e, ok := errors.AsType[*MemberError](err); tt.field == "" && err != nil || tt.field != "" && (!ok || e.Field != tt.field) {
 			t.Errorf("Validate(%.40q) = %v, want an error in field %q", tt.a, err, tt.field)
 		}
 	}

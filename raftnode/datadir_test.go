@@ -162,8 +162,7 @@ func TestDataDir_RejectsUnusablePath(t *testing.T) {
 			s := c.Add("s1")
 			s.Dir = dir
 			err := s.TryStart()
-			var r *raftnode.RefusedError
-			if !errors.Is(err, raftnode.ErrDataDir) || !errors.As(err, &r) || !strings.Contains(r.Next, "--data-dir") || !strings.Contains(r.Next, dir) {
+			if r, ok := errors.AsType[*raftnode.RefusedError](err); !errors.Is(err, raftnode.ErrDataDir) || !ok || !strings.Contains(r.Next, "--data-dir") || !strings.Contains(r.Next, dir) {
 				t.Errorf("%s: %v, want ErrDataDir with a hint", name, err)
 			}
 		})
@@ -186,8 +185,7 @@ func TestDataDir_RejectsWrongFileType(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := s.TryStart(); err != nil {
-				var r *raftnode.RefusedError
-				if !errors.Is(err, raftnode.ErrDataDir) || !errors.As(err, &r) || r.Next == "" {
+				if r, ok := errors.AsType[*raftnode.RefusedError](err); !errors.Is(err, raftnode.ErrDataDir) || !ok || r.Next == "" {
 					t.Errorf("%s: got %v, want ErrDataDir with a hint", name, err)
 				}
 				return
@@ -205,8 +203,8 @@ func TestHint_QuotesDataDir(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := raftnode.Open(raftnode.Config{Name: "s1", DataDir: dir})
-		var refusal *raftnode.RefusedError
-		if !errors.As(err, &refusal) {
+		refusal, ok := errors.AsType[*raftnode.RefusedError](err)
+		if !ok {
 			t.Fatal(err)
 		}
 		_, words, _ := strings.Cut(refusal.Next, "--data-dir ")

@@ -80,8 +80,7 @@ func startCorrupt(t *testing.T, what, dir string, n int) (refused error) {
 			}
 		}
 		if refused != nil {
-			var r *raftnode.RefusedError
-			if !errors.Is(refused, raftnode.ErrDataDir) || !errors.As(refused, &r) || !strings.Contains(r.Next, dir) {
+			if r, ok := errors.AsType[*raftnode.RefusedError](refused); !errors.Is(refused, raftnode.ErrDataDir) || !ok || !strings.Contains(r.Next, dir) {
 				t.Errorf("%s: %v, want ErrDataDir with a hint", what, refused)
 			}
 			return
@@ -406,8 +405,7 @@ func TestDisk_FallsBackToOlderSnapshot(t *testing.T) {
 			}
 		}
 		err := startCorrupt(t, tt.name, dir, placed)
-		var r *raftnode.RefusedError
-		if !errors.As(err, &r) || !strings.Contains(r.Next, tt.says) || !strings.Contains(err.Error(), "no intact snapshot reaches it") {
+		if r, ok := errors.AsType[*raftnode.RefusedError](err); !ok || !strings.Contains(r.Next, tt.says) || !strings.Contains(err.Error(), "no intact snapshot reaches it") {
 			t.Errorf("%s, with a log that does not reach back: %v, want the hint %q", tt.name, err, tt.says)
 		}
 	}

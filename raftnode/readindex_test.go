@@ -188,8 +188,7 @@ func TestReads_PendingIsUnsettled(t *testing.T) {
 			t.Fatalf("lookup of a batch by the client: got %+v, %v, want ErrUnsettled", all, err)
 		}
 		for _, err := range []error{refused, all[0].Err} {
-			var e *lookupclient.Error
-			if !errors.As(err, &e) || e.Member() != "slow" || e.Since().Sub(begun).Abs() > 100*time.Millisecond || e.RetryAfter <= 0 {
+			if e, ok := errors.AsType[*lookupclient.Error](err); !ok || e.Member() != "slow" || e.Since().Sub(begun).Abs() > 100*time.Millisecond || e.RetryAfter <= 0 {
 				t.Errorf("the client's error is %+v, want the member slow, the time of the placement and a retry delay", e)
 			}
 		}

@@ -124,8 +124,7 @@ func TestReadState_NewerVersion(t *testing.T) {
 		dir := copyDir(t, whole)
 		change(dir)
 		_, err := raftnode.ReadState(dir, nil)
-		var r *raftnode.RefusedError
-		if !errors.As(err, &r) || !errors.Is(err, raftnode.ErrDataDir) || !strings.Contains(r.Next, "the version of berth that wrote") {
+		if r, ok := errors.AsType[*raftnode.RefusedError](err); !ok || !errors.Is(err, raftnode.ErrDataDir) || !strings.Contains(r.Next, "the version of berth that wrote") {
 			t.Errorf("%s: got %v, want ErrDataDir with a hint about the version", name, err)
 		}
 	}
@@ -138,8 +137,7 @@ func TestReadState_CorruptLogNamesSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := raftnode.ReadState(dir, nil)
-	var r *raftnode.RefusedError
-	if !errors.As(err, &r) || !strings.Contains(r.Next, "state.bin below "+filepath.Join(dir, "snapshots")) {
+	if r, ok := errors.AsType[*raftnode.RefusedError](err); !ok || !strings.Contains(r.Next, "state.bin below "+filepath.Join(dir, "snapshots")) {
 		t.Fatalf("got %v, want a hint that names the snapshots", err)
 	}
 	older, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", "state.bin"))

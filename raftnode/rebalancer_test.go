@@ -242,8 +242,7 @@ func TestRebalancer_Refusals(t *testing.T) {
 		defer f.close()
 		want := func(err error, reason apiv1.Reason, text string) {
 			t.Helper()
-			var e *lookupclient.Error
-			if !errors.As(err, &e) || e.Reason != reason || !strings.Contains(e.Message, text) {
+			if e, ok := errors.AsType[*lookupclient.Error](err); !ok || e.Reason != reason || !strings.Contains(e.Message, text) {
 				t.Errorf("%v, want %s with %q", err, reason, text)
 			}
 		}

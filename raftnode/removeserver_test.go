@@ -217,8 +217,7 @@ func wantRefusal(t *testing.T, s *raftnodetest.Server, want error, next string) 
 		t.Fatalf("%s is still running, want %v", s.Name, want)
 	}
 	err := s.Node.Wait()
-	var r *raftnode.RefusedError
-	if !errors.Is(err, want) || !errors.As(err, &r) || !strings.Contains(r.Next, next) {
+	if r, ok := errors.AsType[*raftnode.RefusedError](err); !errors.Is(err, want) || !ok || !strings.Contains(r.Next, next) {
 		t.Errorf("%s stopped with %v, want %v and %q", s.Name, err, want, next)
 	}
 }

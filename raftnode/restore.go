@@ -47,8 +47,7 @@ type RestoreConfig struct {
 // Validate returns a [*FieldError] for each problem in c, combined with [errors.Join].
 func (c RestoreConfig) Validate() error {
 	var errs []error
-	var bad *placement.MemberError
-	if errors.As(placement.MemberID(c.Name).Validate(), &bad) { // server names follow the rules for member names
+	if bad, ok := errors.AsType[*placement.MemberError](placement.MemberID(c.Name).Validate()); ok { // server names follow the rules for member names
 		errs = append(errs, &FieldError{Field: "Name", Value: c.Name, Rule: bad.Rule})
 	}
 	if c.DataDir == "" {

@@ -54,8 +54,7 @@ func tlsFieldErrors(err error) (errs []error) {
 		list = joined.Unwrap()
 	}
 	for _, err := range list {
-		var f *mtls.FileError
-		if errors.As(err, &f) {
+		if f, ok := errors.AsType[*mtls.FileError](err); ok {
 			errs = append(errs, &FieldError{Field: "TLS." + f.Field, Value: f.Path, Rule: f.Err.Error()})
 		}
 	}

@@ -55,8 +55,8 @@ func berthScript(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	got := 0
 	if err := ts.Exec("berth", args[1:]...); err != nil {
-		var exit *exec.ExitError
-		if !errors.As(err, &exit) {
+		exit, ok := errors.AsType[*exec.ExitError](err)
+		if !ok {
 			ts.Fatalf("%v", err)
 		}
 		got = exit.ExitCode()
@@ -205,8 +205,7 @@ func untilScript(ts *testscript.TestScript, neg bool, args []string) {
 	for deadline := time.Now().Add(scriptTimeout); ; time.Sleep(50 * time.Millisecond) {
 		status := 0
 		err := ts.Exec("berth", args[2:]...)
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			status = exit.ExitCode()
 		}
 		if strconv.Itoa(status) == args[0] && want.MatchString(ts.ReadFile("stdout")) {

@@ -79,9 +79,8 @@ func TestBuild_RejectsUnknownRuntime(t *testing.T) {
 	for _, p := range patches {
 		var f overlay.Files
 		must(t, f.Patch(filepath.Join(dir, p.file), p.pattern, "// gone\n"))
-		var e *overlay.PatternError
 		err := Build(t.Context(), Config{Root: "../..", Package: "jepsen-lite/clockskew/testdata/measure", Output: filepath.Join(t.TempDir(), "x"), Files: &f})
-		if !errors.As(err, &e) || e.Pattern != p.pattern {
+		if e, ok := errors.AsType[*overlay.PatternError](err); !ok || e.Pattern != p.pattern {
 			t.Errorf("without %q: got %v, want an error with that pattern", p.pattern, err)
 		}
 	}

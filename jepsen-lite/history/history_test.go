@@ -233,8 +233,7 @@ func TestRead_ErrorNamesLine(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := Load(strings.NewReader(tt.text), Limits{})
-			var le *LineError
-			if !errors.As(err, &le) || le.Line != tt.line || !errors.Is(err, tt.err) {
+			if le, ok := errors.AsType[*LineError](err); !ok || le.Line != tt.line || !errors.Is(err, tt.err) {
 				t.Errorf("%v, want line %d: %v", err, tt.line, tt.err)
 			}
 		})
@@ -583,8 +582,7 @@ func FuzzRead(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		events, torn, err := decode(bytes.NewReader(b))
 		if err != nil {
-			var le *LineError
-			if !errors.As(err, &le) {
+			if _, ok := errors.AsType[*LineError](err); !ok {
 				t.Fatalf("got %v, want a LineError", err)
 			}
 			return

@@ -240,6 +240,6 @@ func appliedIndexes(h *history.History) map[string]uint64 {
 // Damaged reports whether an error from [Path] means that a history or log is corrupt, as opposed
 // to missing or unreadable.
 func Damaged(err error) bool {
-	var line *history.LineError
-	return errors.As(err, &line) || errors.Is(err, replay.ErrBadLog)
+	_, ok := errors.AsType[*history.LineError](err)
+	return ok || errors.Is(err, replay.ErrBadLog)
 }

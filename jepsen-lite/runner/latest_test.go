@@ -26,8 +26,7 @@ func TestRun_UnavailableKeepsLatest(t *testing.T) {
 			t.Setenv("TMPDIR", tt.tmp)
 			scenario, _ := Find(tt.scenario)
 			_, err = Run(t.Context(), Config{Scenario: scenario, Binary: os.Args[0], Root: root, Seed: 1, Duration: 4 * time.Second})
-			var unavailable *UnavailableError
-			if !errors.As(err, &unavailable) {
+			if _, ok := errors.AsType[*UnavailableError](err); !ok {
 				t.Fatalf("Run: %v, want an UnavailableError", err)
 			}
 			if to, err := os.Readlink(filepath.Join(root, "latest")); err != nil || filepath.Join(root, to) != want.Path() {

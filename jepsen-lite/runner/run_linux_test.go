@@ -232,8 +232,7 @@ func TestRun_ClocksNeedSource(t *testing.T) {
 func checkUnavailable(t *testing.T, c Config, word string) {
 	t.Helper()
 	report, err := Run(t.Context(), c)
-	var missing *UnavailableError
-	if !errors.As(err, &missing) || !strings.Contains(err.Error(), word) {
+	if _, ok := errors.AsType[*UnavailableError](err); !ok || !strings.Contains(err.Error(), word) {
 		t.Fatalf("Run: %v, want an UnavailableError", err)
 	}
 	if left := names(t, c.Root); len(left) > 0 || report.Dir.Path() != "" || len(report.Steps) > 0 {

@@ -85,8 +85,8 @@ func checkSpace(path, use string, bytes uint64) error {
 // HasRoom reports whether path has at least the given number of bytes free. It also returns true if
 // the free space cannot be determined.
 func HasRoom(path string, bytes uint64) bool {
-	var space *SpaceError
-	return !errors.As(checkSpace(path, storeUse, bytes), &space)
+	_, isFull := errors.AsType[*SpaceError](checkSpace(path, storeUse, bytes))
+	return !isFull
 }
 
 // checkDirs checks the free space in both directories that a run writes to.
@@ -152,8 +152,7 @@ func fullDisk(err error, store string) *SpaceError {
 		return nil
 	}
 	space := &SpaceError{store, storeUse, err}
-	var at *fs.PathError
-	if errors.As(err, &at) {
+	if at, ok := errors.AsType[*fs.PathError](err); ok {
 		if in, err := filepath.Rel(os.TempDir(), at.Path); err == nil && filepath.IsLocal(in) {
 			space.Path, space.Use = os.TempDir(), scratchUse
 		}

@@ -41,8 +41,7 @@ func TestRun_CannotCreateDirectory(t *testing.T) {
 				c := Config{Scenario: Scenarios()[0], Root: t.TempDir(), Binary: "berth"}
 				name(t, &c)
 				_, err := Run(t.Context(), c)
-				var missing *UnavailableError
-				if !errors.As(err, &missing) || !strings.Contains(err.Error(), path) {
+				if _, ok := errors.AsType[*UnavailableError](err); !ok || !strings.Contains(err.Error(), path) {
 					t.Errorf("%s is %s: %v, want an UnavailableError that names it", use, path, err)
 				}
 				if c.Root != path && len(names(t, c.Root)) > 0 {

@@ -58,8 +58,7 @@ func onDisk(t *testing.T, c *Config, use, size string) (dir string) {
 // checkSpaceError checks the error of a run that ran out of space.
 func checkSpaceError(t *testing.T, err error, dir, use, next string) {
 	t.Helper()
-	var space *SpaceError
-	if !errors.As(err, &space) || space.Path != dir || space.Use != use || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), next) {
+	if space, ok := errors.AsType[*SpaceError](err); !ok || space.Path != dir || space.Use != use || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), next) {
 		t.Errorf("Run: %v; want a SpaceError of %s that says %s", err, dir, next)
 	}
 }

@@ -310,8 +310,8 @@ func (k *cluster) retryRemovals(ctx context.Context) {
 // unknownServer reports whether the cluster rejected a removal because it has no server of that
 // name. It returns false if no server could be reached.
 func unknownServer(err error) bool {
-	var e *lookupclient.Error
-	return errors.As(err, &e) && e.Reason == apiv1.ReasonInvalidArgument && strings.Contains(e.Message, "there is no server")
+	e, ok := errors.AsType[*lookupclient.Error](err)
+	return ok && e.Reason == apiv1.ReasonInvalidArgument && strings.Contains(e.Message, "there is no server")
 }
 
 // Damage kills a server, corrupts one of its files, and restarts it. If the server cannot start,

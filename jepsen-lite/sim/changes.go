@@ -126,8 +126,8 @@ func (w *world) replace(f Fault) {
 // removeServer requests the removal of a server and reports whether the server is now gone.
 func removeServer(ctx context.Context, client *lookupclient.Client, server string) bool {
 	_, err := apiv1.NewClusterClient(client.Conn()).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: server})
-	var e *lookupclient.Error
-	unknown := errors.As(err, &e) && e.Reason == apiv1.ReasonInvalidArgument && strings.Contains(e.Message, "there is no server")
+	e, ok := errors.AsType[*lookupclient.Error](err)
+	unknown := ok && e.Reason == apiv1.ReasonInvalidArgument && strings.Contains(e.Message, "there is no server")
 	return err == nil || unknown
 }
 

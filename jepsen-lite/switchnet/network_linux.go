@@ -50,8 +50,7 @@ func Open(kind Kind, names []string, seed uint64) (*Network, error) {
 		return nil, fmt.Errorf("unknown network kind %.40q: must be %s or %s", kind, TAP, Veth)
 	}
 	n, err := open(names, number, tapDevices(seed))
-	var missing *UnavailableError
-	if !errors.As(err, &missing) || !missing.device {
+	if missing, ok := errors.AsType[*UnavailableError](err); !ok || !missing.device {
 		return n, err
 	}
 	n, second := open(names, number, vethPairs())

@@ -246,8 +246,7 @@ func TestNetwork_VethSupportsOnlyCuts(t *testing.T) {
 	}
 	for _, l := range []Link{{Delay: time.Millisecond}, {Loss: 1}, {Cut: true, Duplicate: 1}, {BytesPerSecond: RateMin}} {
 		err := n.Change(func(_, _ string, x *Link) { *x = l })
-		var lacks *LinkError
-		if !errors.As(err, &lacks) || !strings.Contains(err.Error(), "/dev/net/tun") {
+		if _, ok := errors.AsType[*LinkError](err); !ok || !strings.Contains(err.Error(), "/dev/net/tun") {
 			t.Errorf("%+v: %v, want a LinkError", l, err)
 		}
 	}

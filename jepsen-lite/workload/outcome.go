@@ -13,8 +13,8 @@ import (
 // changed. An error without a reason, such as a deadline, guarantees nothing.
 func classifyError(op uint64, err error) (a history.Answer, unknown bool) {
 	a = history.Answer{Op: op, Message: shorten(err.Error())}
-	var e *lookupclient.Error
-	if !errors.As(err, &e) {
+	e, ok := errors.AsType[*lookupclient.Error](err)
+	if !ok {
 		return a, true
 	}
 	a.Reason = string(e.Reason)

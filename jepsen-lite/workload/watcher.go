@@ -79,8 +79,7 @@ func (s *watchStream) run(ctx context.Context) {
 	}
 	for u, err := range s.Client.Watch(ctx, config) {
 		if err != nil {
-			var e *lookupclient.Error
-			if errors.As(err, &e) && e.Reason == apiv1.ReasonIndexCompacted {
+			if e, ok := errors.AsType[*lookupclient.Error](err); ok && e.Reason == apiv1.ReasonIndexCompacted {
 				s.since = nil // the server no longer retains the events after it
 			}
 			return

@@ -140,8 +140,8 @@ func (s *Storage) acquire(ctx context.Context, key string) (claim, error) {
 		if err == nil {
 			return claim{resp.Session, resp.Token}, nil
 		}
-		var e *lookupclient.Error
-		if !errors.As(err, &e) || e.Reason != apiv1.ReasonLockHeld || tries == 0 {
+		e, ok := errors.AsType[*lookupclient.Error](err)
+		if !ok || e.Reason != apiv1.ReasonLockHeld || tries == 0 {
 			return claim{}, err
 		}
 		// Retry if the holder is a Wait call. An empty holder means that the lock has since been

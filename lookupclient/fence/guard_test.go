@@ -36,8 +36,7 @@ func TestGuard_Check(t *testing.T) {
 		token, newest placement.Epoch // newest is the expected StaleError.Newest, or zero for no error
 	}{{5, 0}, {5, 0}, {4, 5}, {6, 0}, {5, 6}, {1, 6}, {1<<64 - 1, 0}, {1<<63 + 1, 1<<64 - 1}} {
 		err := g.Check(tt.token)
-		var stale *fence.StaleError
-		if errors.As(err, &stale) != (tt.newest != 0) || stale != nil && (stale.Newest != tt.newest || stale.Token != tt.token) || stale == nil && err != nil {
+		if stale, ok := errors.AsType[*fence.StaleError](err); ok != (tt.newest != 0) || stale != nil && (stale.Newest != tt.newest || stale.Token != tt.token) || stale == nil && err != nil {
 			t.Errorf("Check(%d) = %v, want newest %d", tt.token, err, tt.newest)
 		}
 	}
@@ -66,8 +65,7 @@ func TestGuard_TokensNeverDecrease(t *testing.T) {
 					wrote = append(wrote, token)
 					return nil
 				})
-				var stale *fence.StaleError
-				if err != nil && (!errors.As(err, &stale) || stale.Newest <= token) {
+				if stale, ok := errors.AsType[*fence.StaleError](err); err != nil && (!ok || stale.Newest <= token) {
 					t.Errorf("Do(%d): %v, want nil or a StaleError with a newer token", token, err)
 				}
 			}

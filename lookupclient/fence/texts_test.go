@@ -36,8 +36,8 @@ func TestSQL_Outcomes(t *testing.T) {
 	}{
 		{"accepted", 5, database{rows: 1}, func(err error) bool { return err == nil }, true},
 		{"stale", 5, database{}, func(err error) bool {
-			var stale *fence.StaleError
-			return errors.As(err, &stale) && stale.Resource == "report" && stale.Token == 5
+			stale, ok := errors.AsType[*fence.StaleError](err)
+			return ok && stale.Resource == "report" && stale.Token == 5
 		}, true},
 		{"fails", 5, database{err: broken}, func(err error) bool { return errors.Is(err, broken) }, true},
 		{"none", 0, database{rows: 1}, func(err error) bool { return errors.Is(err, fence.ErrNoToken) }, false},

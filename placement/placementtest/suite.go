@@ -180,8 +180,7 @@ func (x *caseRun) checkErr(what string, err, want error) {
 // checkErrType checks that err wraps an error of type E.
 func checkErrType[E error](x *caseRun, what string, err error) {
 	x.Helper()
-	var e E
-	if !errors.As(err, &e) {
+	if e, ok := errors.AsType[E](err); !ok {
 		x.Errorf("%s: %v; want %s", what, err, fmt.Sprintf("%T", e))
 	}
 }

@@ -158,8 +158,7 @@ func TestModel_EveryRuleIsNeeded(t *testing.T) {
 		cmd := exec.Command(edited(t), "-test.run", "^TestModel_EveryRuleIsNeeded$", "-test.v")
 		cmd.Env = append(os.Environ(), editedRun+"=1")
 		out, err := cmd.CombinedOutput()
-		var exit *exec.ExitError
-		if err != nil && !errors.As(err, &exit) {
+		if _, ok := errors.AsType[*exec.ExitError](err); err != nil && !ok {
 			t.Fatal(err)
 		}
 		if t.Logf("%s", out); err != nil {

@@ -115,8 +115,7 @@ func (s *Server) Stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	if err := s.Node.Close(ctx); err != nil {
-		var refused *raftnode.RefusedError
-		if !errors.As(err, &refused) {
+		if _, ok := errors.AsType[*raftnode.RefusedError](err); !ok {
 			s.cluster.t.Errorf("close %s: %v", s.Name, err)
 		}
 	}

@@ -115,8 +115,7 @@ func (p *parser) record(first string, comma rune, spaced bool) (cells []string, 
 	}
 	source := &recordSource{lines: p.lines, unread: first + "\n"}
 	cells, err = newCSVReader(source, comma, spaced).Read()
-	var syntax *csv.ParseError
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*csv.ParseError](err); ok {
 		err = syntax.Err
 	}
 	if err != nil && err != p.lines.err {

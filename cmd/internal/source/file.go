@@ -90,8 +90,7 @@ func badSnapshot(path string, err error) error {
 	if previous := backupdir.Previous(path); previous != "" {
 		next = "try the previous backup, which lacks the later changes: berth snapshot verify " + safetext.Shell(previous)
 	}
-	var newer *snapshot.NewerFormatError
-	if errors.As(err, &newer) {
+	if _, ok := errors.AsType[*snapshot.NewerFormatError](err); ok {
 		next = "use the version of berth that saved it, or a newer one"
 	}
 	if unsupported, ok := errors.AsType[*compressed.UnsupportedError](err); ok {

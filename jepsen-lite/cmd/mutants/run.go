@@ -40,9 +40,9 @@ func (h *search) runScenario(ctx context.Context, m *mutants.Mutant, binary stri
 		}
 		if err != nil {
 			fmt.Fprintf(os.Stderr, "  %s, seed %d: %v\n", m.Name, f.seed, err) // a buggy cluster may abort the run
-			var missing *runner.UnavailableError
-			var space *runner.SpaceError
-			if errors.As(err, &missing) || errors.As(err, &space) {
+			_, isUnavailable := errors.AsType[*runner.UnavailableError](err)
+			_, lacksSpace := errors.AsType[*runner.SpaceError](err)
+			if isUnavailable || lacksSpace {
 				return f, err
 			}
 			if why := matchRunError(m, err.Error()); why != "" && incomplete.checker == "" {

@@ -78,8 +78,8 @@ func (r *Route) WrapError(err error) error {
 
 // MaybeSent reports whether a failed call may have reached a server.
 func MaybeSent(err error) bool {
-	var unsent unsentError
-	return !errors.As(err, &unsent)
+	_, ok := errors.AsType[unsentError](err)
+	return !ok
 }
 
 // MarkUnsent marks err as the error of a call that no server can have accepted.

@@ -56,9 +56,8 @@ func TestMinMembers(t *testing.T) {
 			t.Fatal(err)
 		}
 		a := w.member("a", nil)
-		var e *lookupclient.Error
 		_, _, err := c.Place(ctx, cart(1))
-		if !errors.Is(err, lookupclient.ErrTooFewMembers) || !errors.Is(err, lookupclient.ErrNoMember) || !errors.As(err, &e) ||
+		if e, ok := errors.AsType[*lookupclient.Error](err); !errors.Is(err, lookupclient.ErrTooFewMembers) || !errors.Is(err, lookupclient.ErrNoMember) || !ok ||
 			e.RetryAfter == 0 || e.Metadata["members"] != "1" || e.Metadata["minMembers"] != "2" {
 			t.Fatalf("with one member: %v, want ErrTooFewMembers with a retry delay and the counts 1 and 2", err)
 		}

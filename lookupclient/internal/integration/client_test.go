@@ -284,8 +284,7 @@ func TestPlace_PlacementLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, _, err := c.Place(ctx, cart(3))
-		var e *lookupclient.Error
-		if !errors.Is(err, lookupclient.ErrLimit) || !errors.As(err, &e) || e.Attempts != 1 || e.Metadata["key"] != "3" {
+		if e, ok := errors.AsType[*lookupclient.Error](err); !errors.Is(err, lookupclient.ErrLimit) || !ok || e.Attempts != 1 || e.Metadata["key"] != "3" {
 			t.Errorf("Place at the limit = %v, want ErrLimit for key 3 after one attempt", err)
 		}
 		results, err := c.PlaceAll(ctx, carts(5))

@@ -277,8 +277,8 @@ func unreachable(t *testing.T, c *lookupclient.Client) *lookupclient.Error {
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Second)
 	defer cancel()
 	_, err := c.Lookup(ctx, cart(1))
-	var e *lookupclient.Error
-	if !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable {
+	e, ok := errors.AsType[*lookupclient.Error](err)
+	if !ok || e.Reason != apiv1.ReasonUnreachable {
 		t.Fatalf("Lookup = %v, want UNREACHABLE", err)
 	}
 	return e
@@ -473,8 +473,7 @@ func TestDiscovery_SkipsForeignCluster(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		_, _, err := c.Place(ctx, cart(1))
-		var e *lookupclient.Error
-		if !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable || !strings.Contains(err.Error(), "s2:7420: the server belongs to another cluster") || !strings.Contains(err.Error(), "s3:7420: the server belongs to another cluster") {
+		if e, ok := errors.AsType[*lookupclient.Error](err); !ok || e.Reason != apiv1.ReasonUnreachable || !strings.Contains(err.Error(), "s2:7420: the server belongs to another cluster") || !strings.Contains(err.Error(), "s3:7420: the server belongs to another cluster") {
 			t.Errorf("Place = %v, want UNREACHABLE because s2 and s3 belong to another cluster", err)
 		}
 		home.Store(true)

@@ -33,8 +33,8 @@ func TestAttempts_LimitWrites(t *testing.T) {
 		withFailingServer(t, &failingServer{reasons: x.reasons}, func(c *lookupclient.Config) { c.Attempts, c.Timeout = x.attempts, 3*time.Second }, func(t *testing.T, c *lookupclient.Client, s *failingServer) {
 			begin := time.Now()
 			_, _, err := c.Place(context.Background(), cart(1))
-			var e *lookupclient.Error
-			if !errors.Is(err, x.want) || !errors.As(err, &e) || e.Attempts != int(s.calls.Load()) || e.LastReason != x.last {
+			e, ok := errors.AsType[*lookupclient.Error](err)
+			if !errors.Is(err, x.want) || !ok || e.Attempts != int(s.calls.Load()) || e.LastReason != x.last {
 				t.Fatalf("%+v: got %v, %+v after %d calls; want the case's error, last reason and that many attempts", x, err, e, s.calls.Load())
 			}
 			if x.made > 0 && e.Attempts != x.made || x.made == 0 && (e.Attempts < 5 || time.Since(begin) != 3*time.Second) {
@@ -95,8 +95,8 @@ func TestAttempts_TimeoutReportsPreviousError(t *testing.T) {
 			}
 			begin := time.Now()
 			_, err := c.Lookup(context.Background(), cart(1))
-			var e *lookupclient.Error
-			if !errors.As(err, &e) || e.Reason != x.want || e.LastReason != apiv1.ReasonUnreachable || time.Since(begin) != time.Second {
+			e, ok := errors.AsType[*lookupclient.Error](err)
+			if !ok || e.Reason != x.want || e.LastReason != apiv1.ReasonUnreachable || time.Since(begin) != time.Second {
 				t.Fatalf("%+v: %v after %v; want the case's reason after 1s, with UNREACHABLE as the last", x, err, time.Since(begin))
 			}
 			if x.made == 1 && !strings.Contains(e.Message, "s1:7420 did not respond") {

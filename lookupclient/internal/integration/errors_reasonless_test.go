@@ -17,8 +17,8 @@ import (
 )
 
 func errorReason(err error) apiv1.Reason {
-	var e *lookupclient.Error
-	if !errors.As(err, &e) {
+	e, ok := errors.AsType[*lookupclient.Error](err)
+	if !ok {
 		return ""
 	}
 	return e.Reason

@@ -170,8 +170,7 @@ func TestSession_Modes(t *testing.T) {
 		acquire(t, b, "pool", pool)
 		for name, o := range map[string]lookupclient.LockOptions{"rw": {}, "pool": pool} {
 			_, err := c.TryAcquire(ctx, name, o)
-			var e *lookupclient.Error
-			if !errors.Is(err, lookupclient.ErrLockHeld) || !errors.As(err, &e) || e.Metadata["holder"] != "a" || !strings.Contains(err.Error(), "1 more") {
+			if e, ok := errors.AsType[*lookupclient.Error](err); !errors.Is(err, lookupclient.ErrLockHeld) || !ok || e.Metadata["holder"] != "a" || !strings.Contains(err.Error(), "1 more") {
 				t.Errorf("%s: %v, %v; want ErrLockHeld by a and 1 more", name, err, e)
 			}
 		}

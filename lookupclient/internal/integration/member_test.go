@@ -813,11 +813,10 @@ func TestLeave_DeadlineListsRemaining(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
-		var left *lookupclient.LeaveError
 		begin := time.Now()
 		time.AfterFunc(time.Minute, func() { close(release) })
 		err := a.Leave(ctx)
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "3 activations had not stopped") || !errors.As(err, &left) || !slices.Equal(left.Left, carts(3)) {
+		if left, ok := errors.AsType[*lookupclient.LeaveError](err); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "3 activations had not stopped") || !ok || !slices.Equal(left.Left, carts(3)) {
 			t.Errorf("leave: %v, want a LeaveError with DeadlineExceeded and 3 identities", err)
 		}
 		if took := time.Since(begin); took > 3*time.Second {

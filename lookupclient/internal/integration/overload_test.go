@@ -304,8 +304,7 @@ func TestLeave_LeaseExpires(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		err := m.Leave(ctx)
-		var left *lookupclient.LeaveError
-		if !errors.As(err, &left) || !errors.Is(err, lookupclient.ErrLeaseLost) || !slices.Equal(left.Left, carts(3)) {
+		if left, ok := errors.AsType[*lookupclient.LeaveError](err); !ok || !errors.Is(err, lookupclient.ErrLeaseLost) || !slices.Equal(left.Left, carts(3)) {
 			t.Errorf("got %v, want a LeaveError with ErrLeaseLost that names three carts", err)
 		}
 	})

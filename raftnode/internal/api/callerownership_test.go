@@ -92,8 +92,7 @@ func (c *ownerCluster) check(err error) {
 // wantDenied checks that err rejects bob at the first attempt, and names ann as the owner.
 func (c *ownerCluster) wantDenied(what string, err error) {
 	c.t.Helper()
-	var e *lookupclient.Error
-	if !errors.Is(err, lookupclient.ErrPermissionDenied) || !errors.As(err, &e) || e.Attempts > 1 || !strings.Contains(e.Message, `belongs to "ann", not to "bob"`) {
+	if e, ok := errors.AsType[*lookupclient.Error](err); !errors.Is(err, lookupclient.ErrPermissionDenied) || !ok || e.Attempts > 1 || !strings.Contains(e.Message, `belongs to "ann", not to "bob"`) {
 		c.t.Errorf("%s: got %v, want ErrPermissionDenied that names ann, at the first attempt", what, err)
 	}
 }

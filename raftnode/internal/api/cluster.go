@@ -229,8 +229,8 @@ func (s *clusterService) RemoveServer(ctx context.Context, req *apiv1.RemoveServ
 	}
 	if req.Name == s.Backend.Self().Name {
 		_, err := s.Backend.Transfer(ctx, "")
-		var unknown *raftgroup.UnknownError // only the transfer is in doubt: the removal has not started
-		if err != nil && !errors.As(err, &unknown) {
+		_, isUnknown := errors.AsType[*raftgroup.UnknownError](err) // only the transfer is in doubt: the removal has not started
+		if err != nil && !isUnknown {
 			return nil, transferError(req.Name, err)
 		}
 		return nil, apimsg.OutcomeError(raftgroup.ErrNotLeader) // the next leader performs the removal

@@ -149,8 +149,8 @@ func writeRoutingError(_ context.Context, mux *runtime.ServeMux, _ runtime.Marsh
 // writeError writes the gateway's error response and adds the Berth-Reason and Retry-After headers.
 // If the gateway itself rejected the request, the reason is INVALID_ARGUMENT.
 func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
-	var form *runtime.HTTPStatusError
-	if errors.As(err, &form) {
+	form, ok := errors.AsType[*runtime.HTTPStatusError](err)
+	if ok {
 		err = form.Err
 	}
 	if reason, _, _ := apiv1.ReasonOf(err); reason == "" && (form != nil || status.Code(err) == codes.InvalidArgument) {

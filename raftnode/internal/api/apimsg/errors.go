@@ -180,8 +180,7 @@ func Invalid(format string, args ...any) error {
 func IdentityOf(kind, key string) (placement.Identity, error) {
 	id := placement.Identity{Kind: kind, Key: key}
 	if err := id.Validate(); err != nil {
-		var ie *placement.IdentityError
-		if errors.As(err, &ie) {
+		if ie, ok := errors.AsType[*placement.IdentityError](err); ok {
 			return id, Errorf(apiv1.ReasonInvalidArgument, map[string]string{"rule": ie.Rule}, "%v", err)
 		}
 		return id, Invalid("%v", err)

@@ -169,8 +169,7 @@ func TestGroup_StopsOnStalledDisk(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_, err := l.Group.Propose(ctx, grouptest.Encode(t, grouptest.Join("m")))
-		var unknown *raftgroup.UnknownError
-		if !errors.As(err, &unknown) || !errors.Is(err, context.DeadlineExceeded) {
+		if _, ok := errors.AsType[*raftgroup.UnknownError](err); !ok || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("proposal into a stalled disk: %v, want an UnknownError of the deadline", err)
 		}
 		for {
@@ -198,8 +197,7 @@ func TestGroup_StopsOnDiskError(t *testing.T) {
 		l := c.Leader(nil)
 		l.Disk.Fail(1)
 		_, err := l.Propose(grouptest.Join("m"))
-		var unknown *raftgroup.UnknownError
-		if !errors.As(err, &unknown) {
+		if _, ok := errors.AsType[*raftgroup.UnknownError](err); !ok {
 			t.Errorf("proposal into a failing disk: %v, want an UnknownError", err)
 		}
 		if stopped, _ := l.Stops(); len(stopped) != 1 || !errors.Is(stopped[0], raftnodetest.ErrDisk) {
@@ -212,8 +210,7 @@ func TestGroup_StopsOnBadEntry(t *testing.T) {
 	grouptest.Run(t, 1, func(t *testing.T, c *grouptest.Cluster) {
 		l := c.Leader(nil)
 		_, err := l.Group.Propose(context.Background(), []byte{0xff})
-		var unknown *raftgroup.UnknownError
-		if !errors.As(err, &unknown) {
+		if _, ok := errors.AsType[*raftgroup.UnknownError](err); !ok {
 			t.Errorf("undecodable command: got %v, want an UnknownError", err)
 		}
 		if stopped, _ := l.Stops(); len(stopped) != 1 {
@@ -268,8 +265,7 @@ func TestPropose_CanceledWhileQueued(t *testing.T) {
 		defer cancel()
 		before := l.Group.View().Index
 		_, err := l.Group.Propose(ctx, grouptest.Encode(t, grouptest.Join("late")))
-		var unknown *raftgroup.UnknownError
-		if !errors.Is(err, context.DeadlineExceeded) || errors.As(err, &unknown) {
+		if _, ok := errors.AsType[*raftgroup.UnknownError](err); !errors.Is(err, context.DeadlineExceeded) || ok {
 			t.Errorf("queued command: got %v, want DeadlineExceeded and no UnknownError", err)
 		}
 		for range 2 {

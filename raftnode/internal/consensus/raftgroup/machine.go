@@ -168,7 +168,7 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 	if err == nil {
 		err = errors.Join(rc.Close(), fsm.CheckLevel(v, m.level))
 	}
-	if newer := (*snapshot.NewerFormatError)(nil); errors.As(err, &newer) {
+	if _, isNewer := errors.AsType[*snapshot.NewerFormatError](err); isNewer {
 		err = fmt.Errorf("%w: %w", fsm.ErrFeatureLevel, err)
 	}
 	if errors.Is(err, fsm.ErrFeatureLevel) {

@@ -56,8 +56,8 @@ func TestUnknownError_Resolved(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 			defer cancel()
 			_, err := l.Group.Propose(ctx, grouptest.Encode(t, grouptest.Place("1")))
-			var unknown *raftgroup.UnknownError
-			if !errors.As(err, &unknown) || unknown.Resolved() {
+			unknown, ok := errors.AsType[*raftgroup.UnknownError](err)
+			if !ok || unknown.Resolved() {
 				t.Fatalf("got %v, want an unknown outcome that is not resolved", err)
 			}
 			time.Sleep(5 * time.Second)

@@ -78,8 +78,7 @@ func TestTimeoutNow_LateArrivalIsIgnored(t *testing.T) {
 			}
 			return at, nil
 		})
-		var unknown *raftgroup.UnknownError
-		if !errors.As(err, &unknown) {
+		if _, ok := errors.AsType[*raftgroup.UnknownError](err); !ok {
 			t.Fatalf("Transfer = %v, want an UnknownError", err)
 		}
 		time.Sleep(4 * time.Second) // TCP retransmits after 0.2, 0.6, 1.4, 3.0 and 6.2 s

@@ -73,8 +73,7 @@ func checkBolt(path string) (buckets []string, err error) {
 // boltError converts a validation failure to a *CorruptError. An I/O error is not reported as
 // corruption, because it may be transient.
 func boltError(path string, err error) error {
-	var pathErr *fs.PathError
-	if errors.As(err, &pathErr) {
+	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return fmt.Errorf("check %s: %w", path, err)
 	}
 	return &CorruptError{Path: path, What: err.Error()}

@@ -191,8 +191,7 @@ func TestVoteStore_FlippedByte(t *testing.T) {
 		}
 		s, err := openVoteStore(path, testGuard(t))
 		if err != nil {
-			var corrupt *CorruptError
-			if !errors.As(err, &corrupt) {
+			if _, ok := errors.AsType[*CorruptError](err); !ok {
 				t.Errorf("byte %d: %v, want a CorruptError", at, err)
 			}
 			continue

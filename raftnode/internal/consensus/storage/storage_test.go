@@ -357,8 +357,7 @@ func TestSnapshots_CorruptAtRuntime(t *testing.T) {
 	takeSnapshot(t, stores, 50)
 	due(false)
 	damage()
-	var c *CorruptError
-	if !errors.As(stopped, &c) {
+	if _, ok := errors.AsType[*CorruptError](stopped); !ok {
 		t.Errorf("after two corrupt snapshots in a row: stopped by %v, want a CorruptError", stopped)
 	}
 }
@@ -419,8 +418,7 @@ func TestStores_RejectsCorruptDirectory(t *testing.T) {
 			t.Fatalf("%s: %v", tt.name, err)
 		}
 		err := reopen(path)
-		var c *CorruptError
-		if tt.want != nil && !errors.Is(err, tt.want) || tt.want == nil && !errors.As(err, &c) {
+		if _, ok := errors.AsType[*CorruptError](err); tt.want != nil && !errors.Is(err, tt.want) || tt.want == nil && !ok {
 			t.Errorf("%s: %v, want %v", tt.name, err, tt.want)
 		}
 	}

@@ -97,8 +97,9 @@ func (s *Stores) check() error {
 	newer := false
 	for _, id := range slices.Sorted(maps.Keys(bad)) {
 		what += "; " + bad[id].Error()
-		var e *snapshot.NewerFormatError
-		newer = newer || errors.As(bad[id], &e)
+		if _, ok := errors.AsType[*snapshot.NewerFormatError](bad[id]); ok {
+			newer = true
+		}
 	}
 	if newer {
 		return fmt.Errorf("%s: %w: %s", s.Snapshots.dir, ErrNewerVersion, what)
