@@ -43,6 +43,16 @@ func (l *Lab) Berth(name string, args ...string) *Process {
 	return l.Command(name, append([]string{l.Binary}, args...)...)
 }
 
+// Output runs a command of berth, and returns its standard output and error, and its exit status.
+func (l *Lab) Output(args ...string) (output string, status int) {
+	l.T.Helper()
+	var out strings.Builder
+	p := l.Berth("command", args...)
+	p.Cmd.Stdout, p.Cmd.Stderr = &out, &out
+	status = p.Start().Status()
+	return out.String(), status
+}
+
 // Start starts the process, and returns it. On Linux, it dies even if the test binary is killed.
 func (p *Process) Start() *Process {
 	p.lab.T.Helper()

@@ -13,6 +13,7 @@ import (
 	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -24,14 +25,14 @@ func TestBerth_ClockJumpExpiresLeases(t *testing.T) {
 	longtest.Skip(t)
 	dir := t.TempDir()
 	binary, socket := filepath.Join(dir, "berth"), filepath.Join(dir, "clock")
-	must(t, Build(t.Context(), Config{Root: "../..", Package: "cmd/berth", Output: binary}))
+	must.Succeed(t, Build(t.Context(), Config{Root: "../..", Package: "cmd/berth", Output: binary}))
 	address := freeport.Address(t)
 	var log bytes.Buffer
 	serve := child.Server{Name: "s1", DataDir: filepath.Join(dir, "s1"), Raft: "127.0.0.1:0", GRPC: address, HTTP: "127.0.0.1:0"}
 	cmd := exec.Command(binary, serve.Args("--member-ttl", "10m")...)
 	cmd.Stderr, cmd.Env = &log, append(cmd.Environ(), Env(socket, Clock{RatePPM: 100_000})...)
 	server, err := child.Start(cmd)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() {
 		_ = server.Kill()
 		if t.Failed() {
@@ -39,22 +40,22 @@ func TestBerth_ClockJumpExpiresLeases(t *testing.T) {
 		}
 	})
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{address}})
-	must(t, err)
+	must.Succeed(t, err)
 	defer func() { _ = client.Close() }()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": {}}})
-	must(t, err)
+	must.Succeed(t, err)
 	defer m.Close()
 	before := m.State().Incarnation
 	id := placement.Identity{Kind: "cart", Key: "1"}
 	placed, _, err := client.Place(ctx, id)
-	must(t, err)
+	must.Succeed(t, err)
 	time.Sleep(time.Second)
 	if got, err := client.Lookup(ctx, id); err != nil || got.Epoch != placed.Epoch || m.State().Incarnation != before {
 		t.Errorf("Lookup with a fast clock = %+v, %v; want %+v and the same incarnation", got, err, placed)
 	}
-	must(t, Set(socket, Clock{Step: time.Hour}))
+	must.Succeed(t, Set(socket, Clock{Step: time.Hour}))
 	for m.State().Incarnation <= before { // it is zero between the two
 		select {
 		case <-time.After(10 * time.Millisecond):

@@ -8,15 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/overlay"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // If a lease clock moved and the build ignored that, the clock scenarios would run with a lease
 // clock that is not skewed, and pass without testing anything.
@@ -36,12 +30,12 @@ func TestPatch_MovedClockFile(t *testing.T) {
 			files := map[string][]byte{"go.mod": []byte("module " + tt.module + "\n\ngo 1.26\n")}
 			for _, name := range tt.present {
 				b, err := os.ReadFile(filepath.Join("../..", name))
-				must(t, err)
+				must.Succeed(t, err)
 				files[name] = b
 			}
 			for name, b := range files {
-				must(t, os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o700))
-				must(t, os.WriteFile(filepath.Join(root, name), b, 0o600))
+				must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o700))
+				must.Succeed(t, os.WriteFile(filepath.Join(root, name), b, 0o600))
 			}
 			c := Config{Root: root, Package: "cmd/berth", Files: &overlay.Files{}}
 			err := c.addOverlays()
@@ -51,7 +45,7 @@ func TestPatch_MovedClockFile(t *testing.T) {
 				}
 				return
 			}
-			must(t, err)
+			must.Succeed(t, err)
 			for _, name := range tt.present {
 				if !strings.Contains(c.Files.Contents(filepath.Join(root, name)), "debug.ClockSkew()") {
 					t.Errorf("%s is not patched", name)
@@ -75,10 +69,10 @@ func TestSet_RejectsOutOfRange(t *testing.T) {
 // A Go version whose runtime source differs is detected.
 func TestBuild_RejectsUnknownRuntime(t *testing.T) {
 	dir, err := overlay.Runtime()
-	must(t, err)
+	must.Succeed(t, err)
 	for _, p := range patches {
 		var f overlay.Files
-		must(t, f.Patch(filepath.Join(dir, p.file), p.pattern, "// gone\n"))
+		must.Succeed(t, f.Patch(filepath.Join(dir, p.file), p.pattern, "// gone\n"))
 		err := Build(t.Context(), Config{Root: "../..", Package: "jepsen-lite/clockskew/testdata/measure", Output: filepath.Join(t.TempDir(), "x"), Files: &f})
 		if e, ok := errors.AsType[*overlay.PatternError](err); !ok || e.Pattern != p.pattern {
 			t.Errorf("without %q: got %v, want an error with that pattern", p.pattern, err)

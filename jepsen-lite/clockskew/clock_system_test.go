@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/testing/must"
 )
 
 // measure is a running process of testdata/measure.
@@ -24,15 +26,15 @@ func start(t *testing.T, c Clock) *measure {
 	t.Helper()
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "measure")
-	must(t, Build(t.Context(), Config{Root: "../..", Package: "jepsen-lite/clockskew/testdata/measure", Output: binary}))
+	must.Succeed(t, Build(t.Context(), Config{Root: "../..", Package: "jepsen-lite/clockskew/testdata/measure", Output: binary}))
 	m := &measure{t: t, socket: filepath.Join(dir, "clock")}
 	p := exec.Command(binary)
 	p.Env = append(p.Environ(), Env(m.socket, c)...)
 	in, err := p.StdinPipe()
-	must(t, err)
+	must.Succeed(t, err)
 	out, err := p.StdoutPipe()
-	must(t, err)
-	must(t, p.Start())
+	must.Succeed(t, err)
+	must.Succeed(t, p.Start())
 	m.in, m.out = in, bufio.NewReader(out)
 	t.Cleanup(func() {
 		_ = in.Close()
@@ -54,9 +56,9 @@ func (m *measure) begin(what string) time.Time {
 	m.t.Helper()
 	begin := time.Now()
 	_, err := fmt.Fprintln(m.in, what)
-	must(m.t, err)
+	must.Succeed(m.t, err)
 	_, err = m.out.ReadString('\n')
-	must(m.t, err)
+	must.Succeed(m.t, err)
 	return begin
 }
 
@@ -64,17 +66,17 @@ func (m *measure) begin(what string) time.Time {
 func (m *measure) end(begin time.Time) (own, truly, wall time.Duration) {
 	m.t.Helper()
 	line, err := m.out.ReadString('\n')
-	must(m.t, err)
+	must.Succeed(m.t, err)
 	truly = time.Since(begin)
 	var unix int64
 	_, err = fmt.Sscan(line, &own, &unix)
-	must(m.t, err)
+	must.Succeed(m.t, err)
 	return own, truly, time.Until(time.Unix(0, unix))
 }
 
 func (m *measure) set(c Clock) {
 	m.t.Helper()
-	must(m.t, Set(m.socket, c))
+	must.Succeed(m.t, Set(m.socket, c))
 }
 
 // Every kind of wait uses the skewed clock.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/checktest"
 	"github.com/berth/berth/jepsen-lite/history"
@@ -20,7 +21,7 @@ import (
 func writeRun(t *testing.T, change func(w *checktest.World, logs map[string][]replay.Entry)) rundir.Dir {
 	t.Helper()
 	d, err := rundir.Create(t.TempDir(), "checktest", 5, time.Unix(0, 0))
-	must(t, err)
+	must.Succeed(t, err)
 	w := checktest.Make(checktest.Config{Seed: 5, Ops: 400, Kills: 1})
 	n := len(w.Log)
 	uncommitted := append(slices.Clone(w.Log), replay.Entry{Index: uint64(n + 1), Term: 2, Command: []byte("never")})
@@ -32,14 +33,14 @@ func writeRun(t *testing.T, change func(w *checktest.World, logs map[string][]re
 			t.Fatal(err)
 		}
 	}
-	must(t, rundir.WriteFile(d.History(), b))
+	must.Succeed(t, rundir.WriteFile(d.History(), b))
 	for name, log := range logs {
 		path, err := d.Server(name)
-		must(t, err)
+		must.Succeed(t, err)
 		f, err := os.Create(filepath.Join(path, "log.jsonl"))
-		must(t, err)
-		must(t, replay.Write(f, log))
-		must(t, f.Close())
+		must.Succeed(t, err)
+		must.Succeed(t, replay.Write(f, log))
+		must.Succeed(t, f.Close())
 	}
 	return d
 }
@@ -60,7 +61,7 @@ func TestDir_WritesResultsAndReport(t *testing.T) {
 		t.Fatalf("got %+v, %v; want a pass with a valid log", j, err)
 	}
 	b, err := os.ReadFile(d.Results())
-	must(t, err)
+	must.Succeed(t, err)
 	var r check.Results
 	if err := json.Unmarshal(b, &r); err != nil || !r.Passed || r.Valid != check.True || len(r.Checkers) != len(check.Names()) {
 		t.Errorf("results = %s, %v; want a pass of all checkers", b, err)
@@ -169,7 +170,7 @@ func TestPath_ComparesServerLogs(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			j, err := Path(writeRun(t, tt.change).Path(), check.Options{})
-			must(t, err)
+			must.Succeed(t, err)
 			if x := result(t, j.Results, "log"); x.Valid != tt.want {
 				t.Errorf("%s: %s, want %s", x.Valid, x.Why, tt.want)
 			}
@@ -182,11 +183,11 @@ func TestPath_RejectsInvalidRun(t *testing.T) {
 		t.Error("Path of an empty directory succeeded, want an error")
 	}
 	d := writeRun(t, func(*checktest.World, map[string][]replay.Entry) {})
-	must(t, os.WriteFile(d.Log("s1"), []byte("no log\n"), 0o644))
+	must.Succeed(t, os.WriteFile(d.Log("s1"), []byte("no log\n"), 0o644))
 	if _, err := Path(d.Path(), check.Options{}); err == nil || !strings.Contains(err.Error(), "log.jsonl") {
 		t.Errorf("corrupt log: got %v, want an error that names log.jsonl", err)
 	}
-	must(t, os.WriteFile(d.History(), []byte("no history\n"), 0o644))
+	must.Succeed(t, os.WriteFile(d.History(), []byte("no history\n"), 0o644))
 	if _, err := Path(d.Path(), check.Options{}); err == nil || !strings.Contains(err.Error(), "line 1") {
 		t.Errorf("corrupt history: got %v, want an error that names line 1", err)
 	}
@@ -206,16 +207,9 @@ func TestPath_DiskLacksAppliedEntries(t *testing.T) {
 			logs["s3"] = tt.log(logs["s3"])
 		})
 		j, err := Path(d.Path(), check.Options{})
-		must(t, err)
+		must.Succeed(t, err)
 		if x := result(t, j.Results, "log"); x.Valid != check.False || !strings.Contains(x.Why, "s3 had applied index") {
 			t.Errorf("%s: log = %s (%s), want a violation by s3", tt.name, x.Valid, x.Why)
 		}
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

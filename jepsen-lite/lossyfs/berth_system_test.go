@@ -20,6 +20,7 @@ import (
 
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/overlay"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -30,7 +31,7 @@ func build(t *testing.T, files *overlay.Files) string {
 	t.Helper()
 	dir := t.TempDir()
 	path, err := files.Write(dir)
-	must(t, err)
+	must.Succeed(t, err)
 	binary := filepath.Join(dir, "berth")
 	if out, err := exec.Command("go", "build", "-overlay", path, "-o", binary, "../../cmd/berth").CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
@@ -68,7 +69,7 @@ func (s *site) open() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	m, err := s.lab.Client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": {}}})
-	must(s.t, err)
+	must.Succeed(s.t, err)
 	s.t.Cleanup(m.Close)
 }
 
@@ -79,7 +80,7 @@ func (s *site) stacks() string {
 	s.t.Helper()
 	var kernel strings.Builder
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", s.server.PID()))
-	must(s.t, err)
+	must.Succeed(s.t, err)
 	for _, thread := range threads {
 		for _, name := range []string{"wchan", "syscall", "stack"} {
 			b, err := os.ReadFile(filepath.Join(thread, name))
@@ -221,7 +222,7 @@ func TestBerth_SurvivesPowerLoss(t *testing.T) {
 	for name, tt := range losses {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, binary)
-			must(t, s.disk.SetFaults(tt.faults))
+			must.Succeed(t, s.disk.SetFaults(tt.faults))
 			if faults := s.powerLosses(tt.loss); faults != nil {
 				t.Errorf("got %d failures, such as %s; want none", len(faults), faults[0])
 			}
@@ -235,14 +236,14 @@ func TestBerth_LosesDataWithoutSync(t *testing.T) {
 	longtest.Skip(t)
 	const dir = "../../raftnode/internal/consensus/storage/"
 	var files overlay.Files
-	must(t, files.Patch(dir+"bolt.go", "&bbolt.Options{\n", "&bbolt.Options{\n\t\tNoSync: true,\n"))
-	must(t, files.Patch(dir+"log.go", "BoltOptions: options", "BoltOptions: options, NoSync: true"))
-	must(t, files.Patch(dir+"journal.go", "err = j.file.Sync()", "err = nil"))
+	must.Succeed(t, files.Patch(dir+"bolt.go", "&bbolt.Options{\n", "&bbolt.Options{\n\t\tNoSync: true,\n"))
+	must.Succeed(t, files.Patch(dir+"log.go", "BoltOptions: options", "BoltOptions: options, NoSync: true"))
+	must.Succeed(t, files.Patch(dir+"journal.go", "err = j.file.Sync()", "err = nil"))
 	binary := build(t, &files)
 	for name, tt := range losses {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, binary)
-			must(t, s.disk.SetFaults(tt.faults))
+			must.Succeed(t, s.disk.SetFaults(tt.faults))
 			faults := s.powerLosses(tt.loss)
 			if faults == nil {
 				t.Fatal("no placement was lost, want a loss")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/testing/must"
 )
 
 // role is an environment variable that makes the test binary act as a file system server, or as a
@@ -59,35 +60,28 @@ func start(t *testing.T) *Disk {
 	return d
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // save writes a file and optionally syncs it.
 func save(t *testing.T, path, contents string, sync bool) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = f.WriteString(contents)
-	must(t, err)
+	must.Succeed(t, err)
 	if sync {
-		must(t, f.Sync())
+		must.Succeed(t, f.Sync())
 	}
-	must(t, f.Close())
+	must.Succeed(t, f.Close())
 }
 
 func TestDisk_PowerLossKeepsSyncedData(t *testing.T) {
 	d := start(t)
 	in := func(name string) string { return filepath.Join(d.Dir(), name) }
-	must(t, os.Mkdir(in("dir"), 0o700))
+	must.Succeed(t, os.Mkdir(in("dir"), 0o700))
 	save(t, in("dir/kept"), "one", true)
 	save(t, in("dir/kept"), "another", false)
 	save(t, in("dir/lost"), "one", false)
 	for round := range 3 {
-		must(t, d.PowerLoss(PowerLoss{}))
+		must.Succeed(t, d.PowerLoss(PowerLoss{}))
 		if b, err := os.ReadFile(in("dir/kept")); round == 0 && string(b) != "one" || err != nil {
 			t.Errorf("round %d: synced file = %q, %v; want it kept", round, b, err)
 		}
@@ -100,7 +94,7 @@ func TestDisk_PowerLossKeepsSyncedData(t *testing.T) {
 		}
 		save(t, in("dir/lost"), "again", false)
 		save(t, in("new"), "x", false)
-		must(t, os.Rename(in("new"), in("renamed")))
+		must.Succeed(t, os.Rename(in("new"), in("renamed")))
 		if list, err := os.ReadDir(d.Dir()); err != nil || len(list) != 2 || list[0].Name() != "dir" || list[1].Name() != "renamed" {
 			t.Errorf("round %d: ReadDir = %v, %v; want dir and renamed", round, list, err)
 		}
@@ -128,35 +122,35 @@ func TestDisk_InjectsFaults(t *testing.T) {
 		{Faults{Sync: syscall.EIO, Files: "g"}, (*os.File).Sync, nil},
 	} {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
-		must(t, err)
-		must(t, d.SetFaults(tt.faults))
+		must.Succeed(t, err)
+		must.Succeed(t, d.SetFaults(tt.faults))
 		if err := tt.do(f); !errors.Is(err, tt.want) {
 			t.Errorf("%+v: %v, want %v", tt.faults, err, tt.want)
 		}
-		must(t, d.SetFaults(Faults{}))
-		must(t, f.Close())
+		must.Succeed(t, d.SetFaults(Faults{}))
+		must.Succeed(t, f.Close())
 	}
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	must(t, err)
-	must(t, d.SetFaults(Faults{SyncDelay: 200 * time.Millisecond}))
+	must.Succeed(t, err)
+	must.Succeed(t, d.SetFaults(Faults{SyncDelay: 200 * time.Millisecond}))
 	begin := time.Now()
-	must(t, f.Sync())
+	must.Succeed(t, f.Sync())
 	if took := time.Since(begin); took < 200*time.Millisecond {
 		t.Errorf("a slow sync took %v, want at least 200ms", took)
 	}
-	must(t, f.Close())
+	must.Succeed(t, f.Close())
 }
 
 // A power loss is rejected while a running process has a file open.
 func TestDisk_PowerLossRejectsOpenFiles(t *testing.T) {
 	d := start(t)
 	f, err := os.Create(filepath.Join(d.Dir(), "f"))
-	must(t, err)
+	must.Succeed(t, err)
 	if err := d.PowerLoss(PowerLoss{}); err == nil || !strings.Contains(err.Error(), "1 files are open") {
 		t.Errorf("PowerLoss = %v, want an error about the open file", err)
 	}
-	must(t, f.Close())
-	must(t, d.PowerLoss(PowerLoss{}))
+	must.Succeed(t, f.Close())
+	must.Succeed(t, d.PowerLoss(PowerLoss{}))
 }
 
 // awaitExit waits for a process to exit, and checks that its file system is not mounted here.
@@ -164,7 +158,7 @@ func awaitExit(t *testing.T, pid int) {
 	t.Helper()
 	proctest.Await(t, "the process's exit", func() bool { return !proctest.Runs(pid) })
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
-	must(t, err)
+	must.Succeed(t, err)
 	if bytes.Contains(mounts, []byte("lossyfs")) {
 		t.Errorf("the file system is still mounted:\n%s", mounts)
 	}
@@ -172,10 +166,10 @@ func awaitExit(t *testing.T, pid int) {
 
 func TestDisk_CleansUpIfServerKilled(t *testing.T) {
 	d, err := Start(server())
-	must(t, err)
+	must.Succeed(t, err)
 	f, err := os.Create(filepath.Join(d.Dir(), "f"))
-	must(t, err)
-	must(t, syscall.Kill(d.PID(), syscall.SIGKILL))
+	must.Succeed(t, err)
+	must.Succeed(t, syscall.Kill(d.PID(), syscall.SIGKILL))
 	if err := d.Close(); err != nil {
 		t.Errorf("close: %v", err)
 	}
@@ -197,14 +191,14 @@ func TestDisk_CleansUpIfParentKilled(t *testing.T) {
 	c.Env = append(os.Environ(), role+"=starter")
 	c.Stderr = os.Stderr
 	out, err := c.StdoutPipe()
-	must(t, err)
-	must(t, c.Start())
+	must.Succeed(t, err)
+	must.Succeed(t, c.Start())
 	line, err := bufio.NewReader(out).ReadString('\n')
-	must(t, err)
+	must.Succeed(t, err)
 	var pid int
 	_, err = fmt.Sscan(line, &pid)
-	must(t, err)
-	must(t, c.Process.Kill())
+	must.Succeed(t, err)
+	must.Succeed(t, c.Process.Kill())
 	_ = c.Wait()
 	awaitExit(t, pid)
 }

@@ -12,22 +12,17 @@ import (
 	"strings"
 	"testing"
 	"time"
-)
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+	"github.com/berth/berth/internal/testing/must"
+)
 
 // A canceled build stops promptly, together with its compilers, and leaves no files.
 func TestBuild_CancelCleansUp(t *testing.T) {
 	dir, out := t.TempDir(), t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte("package main\n\nfunc main() {}\n"), 0o600))
-	must(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module x\n"), 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte("package main\n\nfunc main() {}\n"), 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module x\n"), 0o600))
 	compiler, began := filepath.Join(dir, "compiler"), filepath.Join(dir, "began")
-	must(t, os.WriteFile(compiler, fmt.Appendf(nil, "#!/bin/sh\necho $$ > %[1]s.new && mv %[1]s.new %[1]s && exec sleep 60\n", began), 0o700))
+	must.Succeed(t, os.WriteFile(compiler, fmt.Appendf(nil, "#!/bin/sh\necho $$ > %[1]s.new && mv %[1]s.new %[1]s && exec sleep 60\n", began), 0o700))
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
@@ -37,7 +32,7 @@ func TestBuild_CancelCleansUp(t *testing.T) {
 	for begin := time.Now(); pid == 0; time.Sleep(time.Millisecond) {
 		if b, err := os.ReadFile(began); err == nil {
 			pid, err = strconv.Atoi(strings.TrimSpace(string(b)))
-			must(t, err)
+			must.Succeed(t, err)
 		}
 		if time.Since(begin) > 30*time.Second {
 			t.Fatal("timed out waiting for a compiler to start")
@@ -64,14 +59,14 @@ func TestFiles_LeaveSourceUnchanged(t *testing.T) {
 	dir := t.TempDir()
 	main := filepath.Join(dir, "main.go")
 	const source = "package main\n\nfunc main() { print(\"one\") }\n"
-	must(t, os.WriteFile(main, []byte(source), 0o600))
-	must(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module x\n"), 0o600))
+	must.Succeed(t, os.WriteFile(main, []byte(source), 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module x\n"), 0o600))
 	var f Files
-	must(t, f.Patch(main, `"one"`, "two()"))
-	must(t, f.Patch(main, "two()", "two(), three"))
-	must(t, f.Add(filepath.Join(dir, "two.go"), "package main\n\nconst three = 3\n\nfunc two() string { return \"two\" }\n"))
+	must.Succeed(t, f.Patch(main, `"one"`, "two()"))
+	must.Succeed(t, f.Patch(main, "two()", "two(), three"))
+	must.Succeed(t, f.Add(filepath.Join(dir, "two.go"), "package main\n\nconst three = 3\n\nfunc two() string { return \"two\" }\n"))
 	path, err := f.Write(filepath.Join(dir, "overlay"))
-	must(t, err)
+	must.Succeed(t, err)
 	c := exec.Command("go", "run", "-overlay", path, ".")
 	c.Dir = dir
 	if out, err := c.CombinedOutput(); string(out) != "two3" || err != nil {
@@ -84,7 +79,7 @@ func TestFiles_LeaveSourceUnchanged(t *testing.T) {
 
 func TestFiles_RejectInvalidPatch(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.go")
-	must(t, os.WriteFile(path, []byte("a b a"), 0o600))
+	must.Succeed(t, os.WriteFile(path, []byte("a b a"), 0o600))
 	for pattern, found := range map[string]int{"a": 2, "c": 0} {
 		var f Files
 		var e *PatternError

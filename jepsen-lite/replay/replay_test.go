@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/checktest"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/replay"
@@ -32,7 +33,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 		client, err := lookupclient.Open(lookupclient.Config{
 			Servers: []string{"s1:7420", "s2:7420", "s3:7420"}, Timeout: 20 * time.Second, Dial: c.Network.Host("m").Dial,
 		})
-		must(t, err)
+		must.Succeed(t, err)
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
@@ -40,7 +41,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 			m, err := client.Join(ctx, lookupclient.MemberConfig{
 				Name: placement.MemberID(name), Address: name + ":1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: func() time.Duration { return time.Duration(raftnodetest.Now()) },
 			})
-			must(t, err)
+			must.Succeed(t, err)
 			return m
 		}
 		a, b := join("a"), join("b")
@@ -53,7 +54,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, id := range ids[:5] {
-			must(t, client.Remove(ctx, id, 0, nil))
+			must.Succeed(t, client.Remove(ctx, id, 0, nil))
 		}
 		leader := c.Leader(nil)
 		leader.Kill()
@@ -73,7 +74,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 			}
 			s.Stop()
 			log, err := replay.FromDataDir(s.Dir)
-			must(t, err)
+			must.Succeed(t, err)
 			if len(logs) > 0 {
 				if err := replay.Agree(logs[0], log, v.Index); err != nil {
 					t.Error(err)
@@ -82,7 +83,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 			logs = append(logs, log)
 		}
 		got, err := replay.Replay(logs[0], nil, v.Index)
-		must(t, err)
+		must.Succeed(t, err)
 		if digest, _ := got.DigestAt(v.Index); digest != replay.Digest(v.Digest()) || got.First != 1 || got.Last != v.Index {
 			t.Errorf("the digest at %d is %s, want %v", v.Index, digest, v.Digest())
 		}
@@ -103,7 +104,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 		defer c.Close()
 		c.Leader(nil)
 		client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Timeout: 20 * time.Second, Dial: c.Network.Host("m").Dial})
-		must(t, err)
+		must.Succeed(t, err)
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
@@ -114,7 +115,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 				"room": {Run: func(a *lookupclient.Activation) { a.Fail(errors.New("bang")) }},
 			},
 		})
-		must(t, err)
+		must.Succeed(t, err)
 		for range 5 {
 			for _, kind := range []string{"cart", "room"} {
 				// fails, immediately or later, or is blocked
@@ -133,7 +134,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 			}
 		}
 		for u, err := range client.Watch(ctx, lookupclient.WatchConfig{Since: &lookupclient.Position{}}) {
-			must(t, err)
+			must.Succeed(t, err)
 			for _, e := range u.Events {
 				if e.Index <= v.Index {
 					emit(&watched, replay.Event{Index: e.Index, Type: strings.ToLower(e.Type.String()), Identity: e.Kind + "/" + e.Key, Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch})
@@ -145,9 +146,9 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 		}
 		leader.Stop()
 		log, err := replay.FromDataDir(leader.Dir)
-		must(t, err)
+		must.Succeed(t, err)
 		all, err := replay.Replay(log, nil, v.Index)
-		must(t, err)
+		must.Succeed(t, err)
 		for _, e := range all.Events {
 			emit(&want, e)
 		}
@@ -172,7 +173,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 func TestReplay_FromIntermediateState(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 2, Ops: 400, Kills: 2})
 	all, err := replay.Replay(w.Log, nil, 1<<40)
-	must(t, err)
+	must.Succeed(t, err)
 	for at := 20; at < len(w.Log); at += 50 {
 		base := stateAfter(t, w.Log[:at])
 		part, err := replay.Replay(w.Log[at:], base, 1<<40)
@@ -206,7 +207,7 @@ func TestReplay_FromIntermediateState(t *testing.T) {
 func stateAfter(t *testing.T, log []replay.Entry) *snapshot.View {
 	t.Helper()
 	v, err := replay.State(log, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	return v
 }
 
@@ -238,9 +239,9 @@ func TestAgree_ReportsDifferingIndex(t *testing.T) {
 func TestReplay_RecordsRequests(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 4, Ops: 400})
 	line, err := replay.Replay(w.Log, nil, 1<<40)
-	must(t, err)
+	must.Succeed(t, err)
 	h, err := history.FromEvents(w.Events)
-	must(t, err)
+	must.Succeed(t, err)
 	placed, others := 0, 0
 	for i := range h.Ops {
 		op := &h.Ops[i]
@@ -280,11 +281,11 @@ func TestReplay_ClaimEndsAfterLockDelay(t *testing.T) {
 			&fsm.EndLockDelay{Name: "gate", Token: token},
 		} {
 			command, err := fsm.Encode(fsm.Command{Body: body})
-			must(t, err)
+			must.Succeed(t, err)
 			log = append(log, replay.Entry{Index: uint64(len(log) + 1), Term: 1, Command: fsm.AppendEntry(nil, fsm.Batch{Term: 1}, [][]byte{command})})
 		}
 		line, err := replay.Replay(log, nil, uint64(len(log)))
-		must(t, err)
+		must.Succeed(t, err)
 		want := uint64(4)
 		if delay > 0 {
 			want = 5
@@ -298,7 +299,7 @@ func TestReplay_ClaimEndsAfterLockDelay(t *testing.T) {
 func TestRead_RoundTrip(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 3, Ops: 100})
 	var b bytes.Buffer
-	must(t, replay.Write(&b, w.Log))
+	must.Succeed(t, replay.Write(&b, w.Log))
 	got, err := replay.Read(bytes.NewReader(b.Bytes()))
 	if err != nil || !reflect.DeepEqual(got, w.Log) {
 		t.Errorf("Read = %d entries, %v; want the written log", len(got), err)
@@ -322,11 +323,4 @@ func FuzzRead(f *testing.F) {
 		}
 		_, _ = replay.Replay(entries, nil, 1<<40) // invalid input must cause an error, not a panic
 	})
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

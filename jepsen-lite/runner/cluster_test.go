@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 	"github.com/berth/berth/jepsen-lite/procs"
@@ -37,11 +38,11 @@ func TestCluster_RestartIsNoCrash(t *testing.T) {
 	w := &worker{kind: "server", Process: newProcess(t, site, "s1", "sleep", "60")}
 	const rounds = 50
 	for range rounds {
-		must(t, k.launch(w))
-		must(t, stopAll([]*worker{w}))
+		must.Succeed(t, k.launch(w))
+		must.Succeed(t, stopAll([]*worker{w}))
 	}
 	k.exitWatchers.Wait()
-	must(t, rec.Close())
+	must.Succeed(t, rec.Close())
 	if n := strings.Count(b.String(), `"what":"exit","status":"signal: terminated"`); n != rounds || strings.Contains(b.String(), `"what":"crash"`) {
 		t.Errorf("%d graceful exits, want %d and no crash:\n%s", n, rounds, b.String())
 	}
@@ -57,14 +58,14 @@ func TestCluster_ErrorAfterSIGTERMIsCrash(t *testing.T) {
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	for _, kind := range []string{"server", "member"} {
 		w := &worker{kind: kind, mustExitCleanly: kind == "server", Process: newProcess(t, site, kind, "sh", "-c", "trap 'exit 3' TERM; echo ready; while :; do sleep 0.01; done")}
-		must(t, k.launch(w))
+		must.Succeed(t, k.launch(w))
 		if !k.await(t.Context(), func() bool { return w.Tail(100) == "ready" }) {
 			t.Fatal("timed out waiting for the process to start")
 		}
-		must(t, stopAll([]*worker{w}))
+		must.Succeed(t, stopAll([]*worker{w}))
 	}
 	k.exitWatchers.Wait()
-	must(t, rec.Close())
+	must.Succeed(t, rec.Close())
 	for kind, what := range map[string]string{"server": history.ProcessCrash, "member": history.ProcessExit} {
 		if want := fmt.Sprintf(`"kind":"%s","what":"%s","status":"exit status 3"`, kind, what); !strings.Contains(b.String(), want) {
 			t.Errorf("want %s in the history:\n%s", want, b.String())
@@ -87,11 +88,11 @@ func TestCluster_MemberGetsCurrentServers(t *testing.T) {
 		for _, s := range servers {
 			k.mu.servers = append(k.mu.servers, &server{grpc: s})
 		}
-		must(t, k.launch(w))
+		must.Succeed(t, k.launch(w))
 		<-w.Done()
 	}
 	k.exitWatchers.Wait()
-	must(t, rec.Close())
+	must.Succeed(t, rec.Close())
 	if output, err := os.ReadFile(log); string(output) != "--servers a:1,b:1 --kinds room\n--servers c:1 --kinds room\n" {
 		t.Errorf("arguments = %q, %v; want the current servers at each start", output, err)
 	}
@@ -104,7 +105,7 @@ func TestCluster_PausesNest(t *testing.T) {
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
 	w := &worker{kind: "client", Process: newProcess(t, site, "l1", "sleep", "60")}
 	k := &cluster{config: &Config{}, rec: rec, lockers: []*worker{w}}
-	must(t, w.Process.Start())
+	must.Succeed(t, w.Process.Start())
 	for i, step := range []struct {
 		do      func(string) error
 		stopped bool
@@ -127,7 +128,7 @@ func TestCluster_PauseWhileDown(t *testing.T) {
 	w := &worker{kind: "server", Process: newProcess(t, site, "s1", "sleep", "60")}
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	k.mu.servers = []*server{{worker: w}}
-	must(t, k.launch(w))
+	must.Succeed(t, k.launch(w))
 	for i, step := range []struct {
 		do            func(string) error
 		runs, stopped bool
@@ -156,7 +157,7 @@ func TestCluster_KillsNest(t *testing.T) {
 	w := &worker{kind: "server", Process: newProcess(t, site, "s1", "sleep", "60")}
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	k.mu.servers = []*server{{worker: w}}
-	must(t, k.launch(w))
+	must.Succeed(t, k.launch(w))
 	lose := func(name string) error { return k.PowerLoss([]string{name}, 0, 1) }
 	for i, step := range []struct {
 		do   func(string) error
@@ -201,7 +202,7 @@ func TestCluster_ClockOffsetPerProcess(t *testing.T) {
 	w := &worker{kind: "server", leaving: true, Process: newProcess(t, site, "s1", "true")}
 	err := k.launch(w)
 	k.exitWatchers.Wait()
-	must(t, errors.Join(err, k.rec.Close()))
+	must.Succeed(t, errors.Join(err, k.rec.Close()))
 	if says := fmt.Sprintf(`"status":"its clock is %v ahead"`, k.startClock("s1").Step.Round(time.Second)); !strings.Contains(b.String(), says) {
 		t.Errorf("want %s:\n%s", says, b.String())
 	}
@@ -214,7 +215,7 @@ func TestCluster_SetClockAfterStart(t *testing.T) {
 	dir := t.TempDir()
 	k := &cluster{config: &Config{Scenario: Scenario{Faults: clocks}}, resourceSocket: filepath.Join(dir, "resource")}
 	k.members = []*worker{{kind: "member", Process: &procs.Process{Config: procs.Config{Name: "m1", Args: []string{"sleep", "60"}, Log: filepath.Join(dir, "stdout.log"), Site: site}}}}
-	must(t, k.members[0].Process.Start())
+	must.Succeed(t, k.members[0].Process.Start())
 	received := make(chan string, 1)
 	time.AfterFunc(300*time.Millisecond, func() {
 		var line string
@@ -246,13 +247,13 @@ func TestCluster_SetClockTimeout(t *testing.T) {
 			site := procs.OpenMachine()
 			defer site.Close()
 			dir, err := shortDir(t.TempDir())
-			must(t, err)
+			must.Succeed(t, err)
 			defer func() { _ = os.RemoveAll(dir) }()
 			m := procs.Process{Config: procs.Config{Name: "m1", Args: []string{"sleep", "60"}, Log: filepath.Join(dir, "stdout.log"), Site: site}}
 			k := &cluster{config: &Config{Scenario: Scenario{Faults: []nemesis.Fault{{Kind: nemesis.Drift}}}}, resourceSocket: filepath.Join(dir, "guarded"), members: []*worker{{kind: "member", Process: &m}}}
-			must(t, m.Start())
+			must.Succeed(t, m.Start())
 			l, err := net.Listen("unix", filepath.Join(dir, "m1.clock"))
-			must(t, err)
+			must.Succeed(t, err)
 			defer func() { _ = l.Close() }()
 			if stops {
 				time.AfterFunc(100*time.Millisecond, func() {
@@ -280,9 +281,9 @@ func TestCluster_ExitOnRemovalIsNoCrash(t *testing.T) {
 		for _, yes := range leaving {
 			w.setLeaving(yes)
 		}
-		must(t, k.launch(w))
+		must.Succeed(t, k.launch(w))
 		k.exitWatchers.Wait()
-		must(t, rec.Close())
+		must.Succeed(t, rec.Close())
 		return b.String()
 	}
 	if output := historyOf(true); strings.Contains(output, `"what":"crash"`) || !strings.Contains(output, `"what":"exit"`) {
@@ -323,7 +324,7 @@ func (f *fakeCluster) RemoveServer(ctx context.Context, _ *apiv1.RemoveServerReq
 func (f *fakeCluster) serve(t *testing.T, address string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
-	must(t, err)
+	must.Succeed(t, err)
 	s := grpc.NewServer()
 	apiv1.RegisterClusterServer(s, f)
 	go func() { _ = s.Serve(l) }()
@@ -350,14 +351,14 @@ func TestCluster_UnconfirmedRemoval(t *testing.T) {
 	if k.remove(ctx, removed) {
 		t.Fatal("remove = true, want it unconfirmed")
 	}
-	must(t, k.ensureRunning("s1")) // as heal does
+	must.Succeed(t, k.ensureRunning("s1")) // as heal does
 	k.exitWatchers.Wait()
 	api.answers.Store(true)
 	k.retryRemovals(t.Context())
 	if got := k.Servers(); !slices.Equal(got, []string{"s2"}) {
 		t.Errorf("Servers = %v, want [s2]", got)
 	}
-	must(t, rec.Close())
+	must.Succeed(t, rec.Close())
 	if output := b.String(); strings.Contains(output, `"what":"crash"`) || !strings.Contains(output, `"what":"removed"`) {
 		t.Errorf("want a removal and no crash in:\n%s", output)
 	}
@@ -367,7 +368,7 @@ func TestCluster_UnconfirmedRemoval(t *testing.T) {
 // replacement timed out.
 func TestCluster_CorruptServerNotReplaced(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "berth") // s1 refuses to start, and s2 never becomes a voter
-	must(t, os.WriteFile(binary, []byte("#!/bin/sh\n[ $3 = s1 ] || exec sleep 60\nexit 1\n"), 0o700))
+	must.Succeed(t, os.WriteFile(binary, []byte("#!/bin/sh\n[ $3 = s1 ] || exec sleep 60\nexit 1\n"), 0o700))
 	var b bytes.Buffer
 	k := &cluster{rec: history.NewRecorder(&b, func() int64 { return 0 }), config: &Config{
 		Binary: binary, Note: t.Logf, Tier: 2, Scenario: Scenario{Servers: 1, Faults: []nemesis.Fault{{Kind: nemesis.Damage}}},
@@ -381,9 +382,9 @@ func TestCluster_CorruptServerNotReplaced(t *testing.T) {
 	}
 	defer func() { _ = k.hosts.close() }()
 	s1, err := k.newServerLocked(nil, 1, false)
-	must(t, err)
+	must.Succeed(t, err)
 	s1.data = t.TempDir()
-	must(t, os.WriteFile(filepath.Join(s1.data, "log.db"), []byte("log"), 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(s1.data, "log.db"), []byte("log"), 0o600))
 	k.mu.servers = []*server{s1}
 	(&fakeCluster{once: true}).serve(t, s1.grpc) // until it is corrupted
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -391,9 +392,9 @@ func TestCluster_CorruptServerNotReplaced(t *testing.T) {
 	if what, _, err := k.Damage(ctx, "s1", 1); err != nil || !strings.Contains(what, "refused to start: s2 was added but is not a voter yet") {
 		t.Fatalf("Damage = %q, %v; want a refusal to start and an unfinished replacement", what, err)
 	}
-	must(t, errors.Join(k.ensureRunning("s1"), stopAll([]*worker{k.find("s2")}))) // as heal does
+	must.Succeed(t, errors.Join(k.ensureRunning("s1"), stopAll([]*worker{k.find("s2")}))) // as heal does
 	k.exitWatchers.Wait()
-	must(t, k.rec.Close())
+	must.Succeed(t, k.rec.Close())
 	if output := b.String(); strings.Contains(output, `"what":"crash"`) {
 		t.Errorf("want no crash in:\n%s", output)
 	}
@@ -411,7 +412,7 @@ func TestCluster_OneServerKeepsLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			k, err := newCluster(r)
-			must(t, err)
+			must.Succeed(t, err)
 			var keep []string
 			for _, s := range k.currentServers() {
 				if s.Args[slices.Index(s.Args, "--snapshot-entries")+1] == fmt.Sprint(neverSnapshot) {
@@ -427,13 +428,6 @@ func TestCluster_OneServerKeepsLog(t *testing.T) {
 	}
 	if len(keepers) != 3 {
 		t.Errorf("in 12 runs %v kept their logs, want all three", keepers)
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 

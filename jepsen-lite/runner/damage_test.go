@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/berth/berth/internal/testing/must"
 )
 
 // A small file is corrupted as often as a large one, in one place each time, and no other file
@@ -14,17 +16,17 @@ import (
 func TestDamage_IgnoresFileSize(t *testing.T) {
 	dir := t.TempDir()
 	files := map[string][]byte{"log.db": bytes.Repeat([]byte{7}, 1<<20), "snapshots/1": bytes.Repeat([]byte{7}, 100), "empty": nil}
-	must(t, os.Mkdir(filepath.Join(dir, "snapshots"), 0o700))
+	must.Succeed(t, os.Mkdir(filepath.Join(dir, "snapshots"), 0o700))
 	cut, flipped := map[string]int{}, map[string]int{}
 	for seed := range uint64(60) {
 		for name, b := range files {
-			must(t, os.WriteFile(filepath.Join(dir, name), b, 0o600))
+			must.Succeed(t, os.WriteFile(filepath.Join(dir, name), b, 0o600))
 		}
 		what, err := corruptFile(dir, rand.New(rand.NewPCG(seed, 1)))
-		must(t, err)
+		must.Succeed(t, err)
 		for name, b := range files {
 			now, err := os.ReadFile(filepath.Join(dir, name))
-			must(t, err)
+			must.Succeed(t, err)
 			named := strings.HasPrefix(what, name)
 			switch {
 			case bytes.Equal(now, b):

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/lossyfs"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 	"github.com/berth/berth/jepsen-lite/procs"
@@ -57,7 +58,7 @@ func TestWorker_ExitNeedsDiskError(t *testing.T) {
 		{"", eio, true, true},
 	} {
 		path := filepath.Join(t.TempDir(), "log")
-		must(t, os.WriteFile(path, []byte(x.log), 0o600))
+		must.Succeed(t, os.WriteFile(path, []byte(x.log), 0o600))
 		w := &worker{Process: &procs.Process{Config: procs.Config{Log: path}}, diskErrors: x.blamed, exitExpected: x.excused}
 		if got := w.exitAllowed(); got != x.want {
 			t.Errorf("log %q, disk errors %q, exit expected %t: exitAllowed = %t, want %t", x.log, x.blamed, x.excused, got, x.want)

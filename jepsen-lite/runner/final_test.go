@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/procs"
 	"github.com/berth/berth/jepsen-lite/workload"
@@ -41,7 +42,7 @@ func (l *leaving) BatchLookup(_ context.Context, r *apiv1.BatchLookupRequest) (*
 func TestAwaitSettled_NamesStuckIdentity(t *testing.T) {
 	api := &leaving{}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.Succeed(t, err)
 	serving := grpc.NewServer()
 	apiv1.RegisterPlacementsServer(serving, api)
 	go func() { _ = serving.Serve(l) }()
@@ -71,7 +72,7 @@ func TestMissingProgress_NamesStuckLock(t *testing.T) {
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
 	path := filepath.Join(t.TempDir(), "resource")
 	resource, err := workload.ListenResource(path, rec, false)
-	must(t, err)
+	must.Succeed(t, err)
 	defer func() { _ = resource.Close() }()
 	r := &run{config: &Config{Lockers: 2}, resource: resource, clients: workload.NewClients(workload.ClientsConfig{Recorder: rec})}
 	writer := workload.NewWriter(path)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/rundir"
 )
 
@@ -22,7 +23,7 @@ func TestRun_UnavailableKeepsLatest(t *testing.T) {
 				t.Fatal(err)
 			}
 			want, err := rundir.Create(root, "older", 1, time.Unix(0, 0))
-			must(t, err)
+			must.Succeed(t, err)
 			t.Setenv("TMPDIR", tt.tmp)
 			scenario, _ := Find(tt.scenario)
 			_, err = Run(t.Context(), Config{Scenario: scenario, Binary: os.Args[0], Root: root, Seed: 1, Duration: 4 * time.Second})

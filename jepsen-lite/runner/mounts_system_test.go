@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/lossyfs"
 	"github.com/berth/berth/jepsen-lite/procs"
@@ -27,9 +28,9 @@ func TestLeaks_IgnoresExitingProcess(t *testing.T) {
 		before := newLeakBaseline()
 		user := exec.Command("sleep", c.seconds)
 		user.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-		must(t, user.Start())
+		must.Succeed(t, user.Start())
 		space, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", user.Process.Pid))
-		must(t, err)
+		must.Succeed(t, err)
 		l := before.awaitLeaks(&run{hosts: &hosts{namespaces: map[string]string{space: "s1"}}, socketDir: t.TempDir()})
 		if l.Namespaces != c.want {
 			t.Errorf("used for another %s s: %d left (%v), want %d", c.seconds, l.Namespaces, l.What, c.want)
@@ -42,16 +43,16 @@ func TestLeaks_IgnoresExitingProcess(t *testing.T) {
 // This test needs root and /dev/fuse.
 func TestLeaks_CountsMountedDisk(t *testing.T) {
 	binary, err := berth()
-	must(t, err)
+	must.Succeed(t, err)
 	before := newLeakBaseline()
 	r := &run{cluster: &cluster{}, tmp: t.TempDir()}
 	disk, err := lossyfs.Start([]string{binary, "fault", "disk"})
-	must(t, err)
+	must.Succeed(t, err)
 	r.cluster.mu.disks = append(r.cluster.mu.disks, disk)
 	if l := before.awaitLeaks(r); l.Mounts != 1 || len(l.What) != 1 || l.What[0] != disk.Dir() {
 		t.Errorf("leaks while mounted = %+v, want the mount", l)
 	}
-	must(t, disk.Close())
+	must.Succeed(t, disk.Close())
 	if l := before.awaitLeaks(r); l.Mounts != 0 {
 		t.Errorf("leaks after Close = %+v, want no mount", l)
 	}
@@ -65,7 +66,7 @@ func TestCluster_ExitInPowerLossIsNoCrash(t *testing.T) {
 	dir := t.TempDir()
 	off := filepath.Join(dir, "off")
 	disk, err := lossyfs.Start([]string{"sh", "-c", "echo {}; while read request; do touch " + off + "; sleep 0.3; echo {}; done"})
-	must(t, err)
+	must.Succeed(t, err)
 	defer func() { _ = disk.Close() }()
 	var b bytes.Buffer
 	rec := history.NewRecorder(&b, func() int64 { return 0 })
@@ -74,12 +75,12 @@ func TestCluster_ExitInPowerLossIsNoCrash(t *testing.T) {
 		Name: "s1", Args: []string{"sh", "-c", "while [ ! -e " + off + " ]; do sleep 0.01; done; exit 70"}, Log: filepath.Join(dir, "stdout.log"), Site: site,
 	}}}
 	k.mu.servers = []*server{{worker: w, disk: disk}}
-	must(t, k.launch(w))
+	must.Succeed(t, k.launch(w))
 	if err := k.PowerLoss([]string{"s1"}, 0, 1); err != nil {
 		t.Error(err)
 	}
 	k.exitWatchers.Wait()
-	must(t, rec.Close())
+	must.Succeed(t, rec.Close())
 	if !strings.Contains(b.String(), `"what":"exit","status":"exit status 70"`) {
 		t.Errorf("want an exit with status 70 in:\n%s", b.String())
 	}

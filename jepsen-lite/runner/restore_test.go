@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"
 )
@@ -13,7 +14,7 @@ func TestDifferences_KindsAndBlocks(t *testing.T) {
 	with := func(id string, change func(*snapshot.Editor) error) *snapshot.View {
 		e := snapshot.NewEditor(snapshot.Empty())
 		e.SetCluster(snapshot.Cluster{ID: id})
-		must(t, change(e))
+		must.Succeed(t, change(e))
 		return e.Publish()
 	}
 	nothing := func(*snapshot.Editor) error { return nil }

@@ -18,6 +18,7 @@ import (
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/history"
@@ -53,7 +54,7 @@ func TestMain(m *testing.M) {
 func short(t *testing.T, faults ...nemesis.Fault) Config {
 	t.Helper()
 	binary, err := berth()
-	must(t, err)
+	must.Succeed(t, err)
 	root := t.TempDir()
 	t.Cleanup(func() {
 		if t.Failed() { // keep the run directory
@@ -73,9 +74,9 @@ func checkPasses(t *testing.T, c Config) *Report {
 	t.Helper()
 	t.Logf("seed %d", c.Seed)
 	report, err := Run(t.Context(), c)
-	must(t, err)
+	must.Succeed(t, err)
 	results, err := Judge(report.Dir)
-	must(t, err)
+	must.Succeed(t, err)
 	if !results.Passed {
 		t.Errorf("%s", Verdict(results))
 	}
@@ -93,7 +94,7 @@ func checkPasses(t *testing.T, c Config) *Report {
 func checkFaultTimes(t *testing.T, report *Report, printed []float64) {
 	t.Helper()
 	h, err := history.Open(report.Dir.History())
-	must(t, err)
+	must.Succeed(t, err)
 	for _, f := range h.Faults {
 		want := time.Duration(f.At - f.V.Took).Seconds()
 		// A time that counts from the start of the faults would differ by at least steadyWindow.
@@ -145,7 +146,7 @@ func TestRun_ClientFaults(t *testing.T) {
 	}
 	report := checkPasses(t, c)
 	h, err := history.Open(report.Dir.History())
-	must(t, err)
+	must.Succeed(t, err)
 	at := map[string]int64{} // time of the first event of each kind
 	for _, p := range h.Processes {
 		if p.V.Name == "a1" && at[p.V.What] == 0 {
@@ -184,7 +185,7 @@ func TestRun_ClientFaults(t *testing.T) {
 func checkObserved(t *testing.T, report *Report) {
 	t.Helper()
 	h, err := history.Open(report.Dir.History())
-	must(t, err)
+	must.Succeed(t, err)
 	var last []string // the servers of the final reads, in order
 	for _, op := range h.Ops {
 		if op.Final && (len(last) == 0 || last[len(last)-1] != op.Server) {
@@ -209,7 +210,7 @@ func checkObserved(t *testing.T, report *Report) {
 func checkPinned(t *testing.T, report *Report) {
 	t.Helper()
 	h, err := history.Open(report.Dir.History())
-	must(t, err)
+	must.Succeed(t, err)
 	i := slices.IndexFunc(h.Phases, func(p history.Timed[history.Phase]) bool { return p.V.Name == history.PhaseFaults })
 	owner := map[string]string{}
 	for _, op := range h.Ops { // sorted by Begin
@@ -278,7 +279,7 @@ func TestRun_CancelCleansUp(t *testing.T) {
 		t.Errorf("Run = %v, want context.Canceled", err)
 	}
 	h, err := history.Open(report.Dir.History())
-	must(t, err)
+	must.Succeed(t, err)
 	if h.End == nil || h.End.V.Error == "" {
 		t.Errorf("End = %+v, want an error", h.End)
 	}
@@ -315,7 +316,7 @@ func processesOf(t *testing.T, binary string) (found []string) {
 func TestRun_LongTMPDIR(t *testing.T) {
 	longtest.Skip(t)
 	dir := filepath.Join(t.TempDir(), strings.Repeat("deep/", 20))
-	must(t, os.MkdirAll(dir, 0o700))
+	must.Succeed(t, os.MkdirAll(dir, 0o700))
 	t.Setenv("TMPDIR", dir)
 	c := short(t)
 	c.Duration = 2 * time.Second
@@ -378,7 +379,7 @@ func TestScenarios_PausesOutlastReadLeases(t *testing.T) {
 		t.Fatal(err)
 	}
 	server, err := k.newServerLocked(nil, 1, false)
-	must(t, errors.Join(err, k.hosts.close()))
+	must.Succeed(t, errors.Join(err, k.hosts.close()))
 	lasts := raftnode.ReadLeaseDefault
 	if i := slices.Index(server.Args, "--read-lease"); i >= 0 {
 		lasts, _ = time.ParseDuration(server.Args[i+1])
@@ -426,7 +427,7 @@ func TestUnknownServer(t *testing.T) {
 
 func TestOpenHosts_DistinctPorts(t *testing.T) {
 	h, err := openHosts(&Config{Tier: 2, Seed: 1}, hostNames(3, 1, 1, 0), 3)
-	must(t, err)
+	must.Succeed(t, err)
 	defer func() { _ = h.close() }()
 	seen := map[string]bool{}
 	for i := range 3 {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/mutants"
 	"github.com/berth/berth/jepsen-lite/nemesis"
@@ -37,7 +38,7 @@ func TestRun_PutsGuaranteesAtRisk(t *testing.T) {
 		fault(nemesis.Cut, nemesis.Locker, 200*ms, 300*ms))
 	c.Scenario.witnessed, c.Duration = true, 0
 	page, err := os.ReadFile(checkPasses(t, c).Dir.Report())
-	must(t, err)
+	must.Succeed(t, err)
 	for _, want := range []string{"after its lease had ended", "from an isolated owner", "from an isolated holder"} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("the report lacks %q", want)
@@ -58,14 +59,14 @@ func TestRun_DetectsUnfencedMembers(t *testing.T) {
 	c.Mutant = "no-self-fence"
 	for _, m := range mutants.All() {
 		if m.Name == c.Mutant {
-			must(t, m.Build(t.Context(), "../..", c.Binary))
+			must.Succeed(t, m.Build(t.Context(), "../..", c.Binary))
 		}
 	}
 	for c.Seed = 1; c.Seed <= 6; c.Seed++ {
 		report, err := Run(t.Context(), c)
-		must(t, err)
+		must.Succeed(t, err)
 		results, err := Judge(report.Dir)
-		must(t, err)
+		must.Succeed(t, err)
 		for _, x := range results.Checkers {
 			if x.Checker == "owner" && x.Valid == check.False {
 				t.Logf("seed %d: %s", c.Seed, x.Why)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/procs"
 	"github.com/berth/berth/jepsen-lite/workload"
@@ -32,7 +33,7 @@ func names(t *testing.T, dirs ...string) (all []string) {
 // A directory that cannot be created causes an UnavailableError.
 func TestRun_CannotCreateDirectory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
-	must(t, os.WriteFile(file, nil, 0o600))
+	must.Succeed(t, os.WriteFile(file, nil, 0o600))
 	for _, path := range []string{file, filepath.Join(file, "below")} {
 		for use, name := range map[string]func(*testing.T, *Config){
 			storeUse: func(_ *testing.T, c *Config) { c.Root = path }, scratchUse: func(t *testing.T, _ *Config) { t.Setenv("TMPDIR", path) },
@@ -59,11 +60,11 @@ func TestCluster_IncompleteHistory(t *testing.T) {
 	for script, cut := range map[string]bool{"exit 0": true, "kill -9 $$": false} {
 		dir := t.TempDir()
 		p := &procs.Process{Config: procs.Config{Name: "m1", Args: []string{"/bin/sh", "-c", script}, Log: filepath.Join(dir, "stdout.log"), Site: m}}
-		must(t, p.Start())
+		must.Succeed(t, p.Start())
 		<-p.Done()
 		f, err := workload.NewFile(dir, "m1", history.Now())
-		must(t, err)
-		must(t, f.Recorder.Close()) // without an end record
+		must.Succeed(t, err)
+		must.Succeed(t, f.Recorder.Close()) // without an end record
 		k := &cluster{members: []*worker{{Process: p, kind: "member"}}}
 		if err := k.checkHistoriesComplete(); (err != nil) != cut || cut && !strings.Contains(err.Error(), dir) {
 			t.Errorf("%s: got %v, want an error that names the directory: %t", script, err, cut)

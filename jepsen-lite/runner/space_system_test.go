@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/procs"
 	"github.com/berth/berth/jepsen-lite/workload"
@@ -31,7 +32,7 @@ func disk(t *testing.T, size string) string {
 	c := exec.Command("unshare", "--mount", "sh", "-c", "mount -t tmpfs -o size="+size+" berth-test /mnt && echo ready && read end")
 	in, noIn := c.StdinPipe()
 	out, noOut := c.StdoutPipe()
-	must(t, errors.Join(noIn, noOut, c.Start()))
+	must.Succeed(t, errors.Join(noIn, noOut, c.Start()))
 	t.Cleanup(func() {
 		_ = in.Close()
 		_ = c.Wait()
@@ -123,24 +124,24 @@ func fill(t *testing.T, path string) {
 // that.
 func TestMember_ExitsIfHistoryFails(t *testing.T) {
 	binary, err := berth()
-	must(t, err)
+	must.Succeed(t, err)
 	m := procs.OpenMachine()
 	defer m.Close()
 	ports, err := freeport.Take(portsEach)
-	must(t, err)
+	must.Succeed(t, err)
 	defer ports.Close()
 	logs, dir := t.TempDir(), disk(t, "8k")
 	at := func(i int) string { return net.JoinHostPort("127.0.0.1", fmt.Sprint(ports.First+i)) }
 	process := func(name string, args ...string) *procs.Process {
 		p := &procs.Process{Config: procs.Config{Name: name, Args: append([]string{binary}, args...), Log: filepath.Join(logs, name), Site: m}}
-		must(t, p.Start())
+		must.Succeed(t, p.Start())
 		t.Cleanup(func() { _ = p.Stop(stopTimeout) })
 		return p
 	}
 	process("s1", "serve", "--name", "s1", "--data-dir", t.TempDir(), "--grpc-addr", at(0), "--raft-addr", at(1), "--http-addr", at(2), "--expect", "1", "--insecure")
 	member := process("m1", "fault", "member", "--name", "m1", "--resource", filepath.Join(logs, "nothing"), "--dir", dir, "--start", fmt.Sprint(history.Now()), "--kinds", identityKind, "--servers", at(0))
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{at(0)}})
-	must(t, err)
+	must.Succeed(t, err)
 	defer func() { _ = client.Close() }()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/testing/must"
 )
 
 // TestMain runs the tests, or acts as a helper process that a test has started.
@@ -91,7 +92,7 @@ func echo(t *testing.T, h *Host) string {
 		l, err = net.Listen("tcp", net.JoinHostPort(h.Address(), "0"))
 		return err
 	})
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	go func() {
 		for {
@@ -151,7 +152,7 @@ func TestNetwork_ConnectsHosts(t *testing.T) {
 // cut cuts or heals only the link from a to b.
 func cut(t *testing.T, n *Network, cut bool) {
 	t.Helper()
-	must(t, n.Change(func(from, to string, l *Link) { l.Cut = cut && from == "a" && to == "b" }))
+	must.Succeed(t, n.Change(func(from, to string, l *Link) { l.Cut = cut && from == "a" && to == "b" }))
 }
 
 func TestNetwork_CutAndHeal(t *testing.T) {
@@ -179,7 +180,7 @@ func datagrams(t *testing.T, n *Network, name string) *net.UDPConn {
 		c, err = net.ListenUDP("udp", &net.UDPAddr{IP: net.ParseIP(h.Address())})
 		return err
 	})
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
@@ -190,7 +191,7 @@ func arrives(t *testing.T, from, to *net.UDPConn, timeout time.Duration) bool {
 	if _, err := from.WriteTo([]byte("x"), to.LocalAddr()); err != nil {
 		t.Fatal(err)
 	}
-	must(t, to.SetReadDeadline(time.Now().Add(timeout)))
+	must.Succeed(t, to.SetReadDeadline(time.Now().Add(timeout)))
 	_, _, err := to.ReadFrom(make([]byte, 8))
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatal(err)
@@ -227,7 +228,7 @@ func TestNetwork_CutAllLinks(t *testing.T) {
 	first, last := datagrams(t, n, names[0]), datagrams(t, n, names[HostsMax-1])
 	for _, isCut := range []bool{true, false} {
 		begin := time.Now()
-		must(t, n.Change(func(_, _ string, l *Link) { l.Cut = isCut }))
+		must.Succeed(t, n.Change(func(_, _ string, l *Link) { l.Cut = isCut }))
 		t.Logf("%d ways took %v", HostsMax*(HostsMax-1), time.Since(begin))
 		timeout := 5 * time.Second
 		if isCut {
@@ -274,7 +275,7 @@ func TestOpen_FallsBackToVeth(t *testing.T) {
 func TestNetwork_Delay(t *testing.T) {
 	n := network(t, TAP, "a", "b")
 	address := echo(t, n.Host("b"))
-	must(t, n.Change(func(_, _ string, l *Link) { l.Delay = 20 * time.Millisecond }))
+	must.Succeed(t, n.Change(func(_, _ string, l *Link) { l.Delay = 20 * time.Millisecond }))
 	if took, err := ping(t, n.Host("a"), address, 5*time.Second); err != nil || took < 40*time.Millisecond {
 		t.Errorf("the round trip took %v (%v), want at least 40ms", took, err)
 	}
@@ -289,27 +290,20 @@ func TestNetwork_CleansUpIfOwnerKilled(t *testing.T) {
 	owner.Env = append(os.Environ(), "SWITCHNET_TEST_OWNER=own")
 	owner.Stderr = os.Stderr
 	out, err := owner.StdoutPipe()
-	must(t, err)
-	must(t, owner.Start())
+	must.Succeed(t, err)
+	must.Succeed(t, owner.Start())
 	line, err := bufio.NewReader(out).ReadString('\n')
-	must(t, err)
+	must.Succeed(t, err)
 	var pid int
 	if _, err := fmt.Sscan(line, &pid); err != nil {
 		t.Fatal(err)
 	}
 	namespace, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", pid))
-	must(t, err)
+	must.Succeed(t, err)
 	if own, err := os.Readlink("/proc/self/ns/net"); err != nil || own == namespace {
 		t.Fatalf("the process is in the machine's namespace (%v), want its own", err)
 	}
-	must(t, owner.Process.Kill())
+	must.Succeed(t, owner.Process.Kill())
 	_ = owner.Wait()
 	proctest.Await(t, "the exit of the last process in "+namespace, func() bool { return !proctest.Runs(pid) })
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

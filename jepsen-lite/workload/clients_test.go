@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
@@ -33,9 +34,9 @@ func TestClients_FollowReplacedServer(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 3*replaced)
 		defer cancel()
-		must(t, errors.Join(w.Run(ctx), r.Close()))
+		must.Succeed(t, errors.Join(w.Run(ctx), r.Close()))
 		h, err := history.Load(&out, history.Limits{})
-		must(t, err)
+		must.Succeed(t, err)
 		called := map[string]int{}
 		for _, op := range h.Ops {
 			switch at := time.Duration(op.Begin); {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"
 )
@@ -24,7 +25,7 @@ func buildState(t *testing.T, restored bool, change func(*snapshot.Editor)) (fil
 	t.Helper()
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetCluster(snapshot.Cluster{ID: "c", Seed: 7, Generation: 1, FeatureLevel: 1})
-	must(t, e.AddKind("cart"))
+	must.Succeed(t, e.AddKind("cart"))
 	for i := range placement.Incarnation(3) {
 		addMember(e, fmt.Sprint("m", i+1), i+1)
 	}
@@ -51,14 +52,14 @@ func buildState(t *testing.T, restored bool, change func(*snapshot.Editor)) (fil
 	}
 	file = encoded(t, e.Publish())
 	v, err := snapshot.Decode(bytes.NewReader(file))
-	must(t, err)
+	must.Succeed(t, err)
 	return file, contentHash(v)
 }
 
 func encoded(t *testing.T, v *snapshot.View) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	must(t, v.Encode(&b))
+	must.Succeed(t, v.Encode(&b))
 	return b.Bytes()
 }
 
@@ -88,9 +89,9 @@ func TestContentHash_CoversWholeState(t *testing.T) {
 			c.MaxReadLease = 1
 			e.SetCluster(c)
 		},
-		"kind":     func(e *snapshot.Editor) { must(t, e.AddKind("room")) },
-		"settings": func(e *snapshot.Editor) { must(t, e.SetKind("cart", placement.KindSettings{Attempts: 2})) },
-		"server":   func(e *snapshot.Editor) { must(t, e.PutServer(snapshot.Server{Name: "s1", Incarnation: "x"})) },
+		"kind":     func(e *snapshot.Editor) { must.Succeed(t, e.AddKind("room")) },
+		"settings": func(e *snapshot.Editor) { must.Succeed(t, e.SetKind("cart", placement.KindSettings{Attempts: 2})) },
+		"server":   func(e *snapshot.Editor) { must.Succeed(t, e.PutServer(snapshot.Server{Name: "s1", Incarnation: "x"})) },
 		"member":   func(e *snapshot.Editor) { addMember(e, "m9", 70) },
 		"address": func(e *snapshot.Editor) {
 			m := *e.Incarnation(2)
@@ -109,13 +110,13 @@ func TestContentHash_CoversWholeState(t *testing.T) {
 		"claim":            func(e *snapshot.Editor) { addClaims(e, 1) },
 		"place in a queue": func(e *snapshot.Editor) { addClaims(e, 2) },
 		"block": func(e *snapshot.Editor) {
-			must(t, e.PutBlock(snapshot.Block{Subject: snapshot.Subject{Identity: placement.Identity{Kind: "cart", Key: "9"}}}))
+			must.Succeed(t, e.PutBlock(snapshot.Block{Subject: snapshot.Subject{Identity: placement.Identity{Kind: "cart", Key: "9"}}}))
 		},
 		"reason": func(e *snapshot.Editor) {
-			must(t, e.PutBlock(snapshot.Block{Subject: snapshot.Subject{Identity: placement.Identity{Kind: "cart", Key: "9"}}, Reason: "r"}))
+			must.Succeed(t, e.PutBlock(snapshot.Block{Subject: snapshot.Subject{Identity: placement.Identity{Kind: "cart", Key: "9"}}, Reason: "r"}))
 		},
 		"move": func(e *snapshot.Editor) {
-			must(t, e.PutMove(snapshot.Move{Identity: placement.Identity{Kind: "cart", Key: "9"}, To: "m2"}))
+			must.Succeed(t, e.PutMove(snapshot.Move{Identity: placement.Identity{Kind: "cart", Key: "9"}, To: "m2"}))
 		},
 		"crash": func(e *snapshot.Editor) {
 			e.PutCrash(snapshot.Crash{Identity: placement.Identity{Kind: "cart", Key: "9"}, Count: 1, Last: 1})
@@ -137,11 +138,4 @@ func addClaims(e *snapshot.Editor, n placement.SessionID) {
 		e.AddClaim("nightly", 0, placement.Claim{Token: placement.Epoch(63 + id), Session: id + 5, Mode: placement.LockExclusive})
 	}
 	e.Grant("nightly")
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
@@ -19,20 +20,20 @@ func TestWhole_NeedsEndInNewestFile(t *testing.T) {
 	want(true)
 	life := func() *File {
 		f, err := NewFile(dir, "m1", history.Now())
-		must(t, err)
+		must.Succeed(t, err)
 		f.Record(history.Event{Hold: &history.Hold{Identity: "room/1", Member: "m1", Epoch: 3}})
 		return f
 	}
-	must(t, life().Close())
+	must.Succeed(t, life().Close())
 	want(true)
 	second := life()
-	must(t, second.Recorder.Close()) // truncated between two lines
+	must.Succeed(t, second.Recorder.Close()) // truncated between two lines
 	want(false)
 	path := filepath.Join(dir, "history-2.jsonl")
 	b, err := os.ReadFile(path)
-	must(t, err)
-	must(t, os.WriteFile(path, b[:len(b)-5], 0o600)) // truncated within a line
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(path, b[:len(b)-5], 0o600)) // truncated within a line
 	want(false)
-	must(t, life().Close())
+	must.Succeed(t, life().Close())
 	want(true)
 }

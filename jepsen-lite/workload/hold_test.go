@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 )
@@ -20,9 +21,9 @@ func recordHolds(t *testing.T, checks func(b *holdTracker, clock *int64)) []hist
 	b := &holdTracker{rec: r, hold: history.Hold{Identity: "room/1", Member: "m1", Epoch: 3}}
 	checks(b, clock)
 	b.end("lost")
-	must(t, r.Close())
+	must.Succeed(t, r.Close())
 	h, err := history.Load(&out, history.Limits{})
-	must(t, err)
+	must.Succeed(t, err)
 	return h.Holds
 }
 

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
@@ -16,9 +17,9 @@ func recorder(t *testing.T) (*history.Recorder, func() *history.History) {
 	r.Record(history.Event{Run: &history.Run{Format: history.Format, Scenario: "test"}})
 	return r, func() *history.History {
 		t.Helper()
-		must(t, r.Close())
+		must.Succeed(t, r.Close())
 		h, err := history.Load(&b, history.Limits{})
-		must(t, err)
+		must.Succeed(t, err)
 		return h
 	}
 }
@@ -27,7 +28,7 @@ func TestResource_RejectsOlderToken(t *testing.T) {
 	rec, done := recorder(t)
 	path := filepath.Join(t.TempDir(), "resource")
 	r, err := ListenResource(path, rec, false)
-	must(t, err)
+	must.Succeed(t, err)
 	a, b := NewWriter(path), NewWriter(path)
 	for _, x := range []struct {
 		w        *Writer
@@ -58,7 +59,7 @@ func TestResource_UnfencedAcceptsOlderToken(t *testing.T) {
 	rec, done := recorder(t)
 	path := filepath.Join(t.TempDir(), "resource")
 	r, err := ListenResource(path, rec, true)
-	must(t, err)
+	must.Succeed(t, err)
 	w := NewWriter(path)
 	for _, token := range []uint64{7, 5} {
 		if accepted, err := w.Write("gate", "a", token); err != nil || !accepted {

@@ -214,33 +214,13 @@ func (m *hosts) codes() (out []uint16) {
 }
 
 func (m *hosts) describe(c uint16) string {
-	kind, p, q := int(c>>6), int(c>>3&7), int(c&7)
-	set := ""
-	for i := range membersMax {
-		if q>>i&1 == 1 {
-			set += fmt.Sprintf(" m%d", i)
-		}
-	}
+	kind, p, q := decode(c)
+	set := describeSet(q, membersMax, "m")
 	switch kind {
-	case tickStep:
-		if set != "" {
-			return "tick, not on the clock of" + set
-		}
-		return "tick"
-	case electStep:
-		return fmt.Sprintf("%d wins an election", p)
-	case commitStartStep:
-		return "the leader's Start is committed"
-	case applyStep:
-		return fmt.Sprintf("%d applies its next entry", p)
 	case askStep:
 		return fmt.Sprintf("m%d sends a keepalive to %d", p, q)
 	case giveUpStep:
 		return fmt.Sprintf("m%d gives up its keepalive", p)
-	case pulseStep:
-		return fmt.Sprintf("%d proposes a pulse%s", p, set)
-	case committedStep:
-		return fmt.Sprintf("the pulse of %d is confirmed", p)
 	case grantStep:
 		return fmt.Sprintf("%d learns of that and answers%s", p, set)
 	case acceptStep:
@@ -266,7 +246,7 @@ func (m *hosts) describe(c uint16) string {
 	case memberRemoveStep:
 		return "another client's removal of X is committed"
 	}
-	return "?"
+	return describeCommonStep(kind, p, set)
 }
 
 func (m *hosts) show(s *memberState) string {

@@ -106,7 +106,8 @@ func (s *memberState) count(kind uint8) (n uint8) {
 func (s *memberState) leads(p int) bool { return int(s.Leader) == p && s.S[p].Tenure == s.Term }
 
 func (m *hosts) step(s memberState, c uint16) (memberState, bool, string) {
-	if !m.take(&s, int(c>>6), int(c>>3&7), int(c&7)) {
+	kind, p, q := decode(c)
+	if !m.take(&s, kind, p, q) {
 		return s, false, ""
 	}
 	return s, true, m.judge(&s)

@@ -178,6 +178,40 @@ const (
 
 func code(kind, p, q int) uint16 { return uint16(kind<<6 | p<<3 | q) }
 
+func decode(c uint16) (kind, p, q int) { return int(c >> 6), int(c >> 3 & 7), int(c & 7) }
+
+// describeSet lists the first n processes whose bit is set, each after a space and a prefix.
+func describeSet(bits, n int, prefix string) (set string) {
+	for i := range n {
+		if bits>>i&1 == 1 {
+			set += fmt.Sprintf(" %s%d", prefix, i)
+		}
+	}
+	return set
+}
+
+// describeCommonStep describes a step that is the same in the models of reads and of members.
+func describeCommonStep(kind, p int, set string) string {
+	switch kind {
+	case tickStep:
+		if set != "" {
+			return "tick, not on the clock of" + set
+		}
+		return "tick"
+	case electStep:
+		return fmt.Sprintf("%d wins an election", p)
+	case commitStartStep:
+		return "the leader's Start is committed"
+	case applyStep:
+		return fmt.Sprintf("%d applies its next entry", p)
+	case pulseStep:
+		return fmt.Sprintf("%d proposes a pulse%s", p, set)
+	case committedStep:
+		return fmt.Sprintf("the pulse of %d is confirmed", p)
+	}
+	return "?"
+}
+
 func (m *reads) codes() (out []uint16) {
 	clocks := 1
 	if m.drift > 0 {
@@ -223,35 +257,15 @@ func (m *reads) codes() (out []uint16) {
 }
 
 func (m *reads) describe(c uint16) string {
-	kind, p, q := int(c>>6), int(c>>3&7), int(c&7)
-	set := ""
-	for i := range servers {
-		if q>>i&1 == 1 {
-			set += fmt.Sprintf(" %d", i)
-		}
-	}
+	kind, p, q := decode(c)
+	set := describeSet(q, servers, "")
 	switch kind {
-	case tickStep:
-		if set != "" {
-			return "tick, not on the clock of" + set
-		}
-		return "tick"
-	case electStep:
-		return fmt.Sprintf("%d wins an election", p)
-	case commitStartStep:
-		return "the leader's Start is committed"
-	case applyStep:
-		return fmt.Sprintf("%d applies its next entry", p)
 	case askStep:
 		return fmt.Sprintf("%d asks %d for a lease", p, q)
 	case giveUpStep:
 		return fmt.Sprintf("%d gives up its request", p)
-	case pulseStep:
-		return fmt.Sprintf("%d proposes a pulse%s", p, set)
 	case heartbeatStep:
 		return fmt.Sprintf("a majority acknowledges a heartbeat of %d", p)
-	case committedStep:
-		return fmt.Sprintf("the pulse of %d is confirmed", p)
 	case grantStep:
 		return fmt.Sprintf("%d learns of that and grants%s", p, set)
 	case acceptStep:
@@ -279,7 +293,7 @@ func (m *reads) describe(c uint16) string {
 	case readDroppedStep:
 		return "that read is dropped"
 	}
-	return "?"
+	return describeCommonStep(kind, p, set)
 }
 
 func (m *reads) show(s *readState) string {

@@ -4,7 +4,8 @@ import "github.com/berth/berth/placement"
 
 // step executes a step and checks the invariant.
 func (m *reads) step(s readState, c uint16) (readState, bool, string) {
-	if !m.take(&s, int(c>>6), int(c>>3&7), int(c&7)) {
+	kind, p, q := decode(c)
+	if !m.take(&s, kind, p, q) {
 		return s, false, ""
 	}
 	return s, true, m.judge(&s)

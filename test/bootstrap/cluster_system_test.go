@@ -53,7 +53,7 @@ func newCluster(t *testing.T) *cluster {
 func (c *cluster) issue(args ...string) { c.mustRun(append([]string{"certs"}, args...)...) }
 
 func (c *cluster) mustRun(args ...string) {
-	if out, status := c.run(args...); status != 0 {
+	if out, status := c.Output(args...); status != 0 {
 		c.T.Fatal(out)
 	}
 }
@@ -84,19 +84,11 @@ func (s *server) exited() bool {
 	}
 }
 
-func (c *cluster) run(args ...string) (output string, status int) {
-	var out strings.Builder
-	p := c.Berth("command", args...)
-	p.Cmd.Stdout, p.Cmd.Stderr = &out, &out
-	status = p.Start().Status()
-	return out.String(), status
-}
-
 var operatorFlags = []string{"--tls-cert=certs/alice.crt", "--tls-key=certs/alice.key", "--tls-ca=certs/ca.crt"}
 
 func (c *cluster) status(servers string, more ...string) (output string, status int) {
 	args := []string{"status", "--strict", "--timeout=1s", "--wait=300ms", "--server", servers}
-	return c.run(slices.Concat(args, operatorFlags, more)...)
+	return c.Output(slices.Concat(args, operatorFlags, more)...)
 }
 
 // awaitDiagnosis waits until berth status fails or warns, and its output or the error of a server that has

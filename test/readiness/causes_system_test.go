@@ -125,7 +125,7 @@ func (tt cause) run(t *testing.T) {
 	}
 	want := regexp.MustCompile(`(?m)^! ` + s.Name + `\S* ` + tt.problem)
 	c.Await("a status like "+want.String(), func() error {
-		out, status := c.run(c.client("status", "--wait=500ms")...)
+		out, status := c.Output(c.client("status", "--wait=500ms")...)
 		if status == 0 {
 			t.Fatalf("berth status --wait succeeds:\n%s", out)
 		}

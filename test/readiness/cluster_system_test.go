@@ -68,17 +68,9 @@ func (c *cluster) enableTLS(servers []*proctest.Server) {
 	c.clientFlags = tlsFlags("alice")
 }
 
-func (c *cluster) run(args ...string) (output string, status int) {
-	var out strings.Builder
-	p := c.Berth("command", args...)
-	p.Cmd.Stdout, p.Cmd.Stderr = &out, &out
-	status = p.Start().Status()
-	return out.String(), status
-}
-
 func (c *cluster) mustRun(args ...string) string {
 	c.T.Helper()
-	out, status := c.run(args...)
+	out, status := c.Output(args...)
 	if status != 0 {
 		c.T.Fatalf("berth %q: got status %d, want 0:\n%s", args, status, out)
 	}

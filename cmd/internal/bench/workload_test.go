@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/lookuptest"
@@ -18,13 +19,6 @@ import (
 )
 
 const benchHost = "bench"
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
 
 // start starts a cluster in which a user has a member, an identity of the given kind and a lock.
 func start(t *testing.T, kind string) (*lookuptest.Cluster, Env) {
@@ -34,25 +28,25 @@ func start(t *testing.T, kind string) (*lookuptest.Cluster, Env) {
 	if _, _, err := c.Client().Place(t.Context(), placement.Identity{Kind: kind, Key: "42"}); err != nil {
 		t.Fatal(err)
 	}
-	s := must(c.Client().OpenSession(t.Context(), lookupclient.SessionConfig{Holder: "user", Now: c.Now}))
+	s := must.Value(c.Client().OpenSession(t.Context(), lookupclient.SessionConfig{Holder: "user", Now: c.Now}))
 	t.Cleanup(func() { _ = s.Close(context.Background()) })
-	must(s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{}))
+	must.Value(s.Acquire(t.Context(), "nightly", lookupclient.LockOptions{}))
 	return c, Env{Client: c.NewClient(benchHost), RunID: NewRunID(), Timeout: 5 * time.Second, Now: c.Now}
 }
 
 // contents lists the identities, members, sessions and locks of a cluster.
 func contents(t *testing.T, c *lookuptest.Cluster) (all []string) {
 	ctx, conn := t.Context(), c.Client().Conn()
-	for _, p := range must(apiv1.NewPlacementsClient(conn).List(ctx, &apiv1.ListRequest{})).Placements {
+	for _, p := range must.Value(apiv1.NewPlacementsClient(conn).List(ctx, &apiv1.ListRequest{})).Placements {
 		all = append(all, fmt.Sprint("identity ", p.Key, " ", p.Epoch))
 	}
-	for _, m := range must(apiv1.NewMembersClient(conn).ListMembers(ctx, &apiv1.ListMembersRequest{})).Members {
+	for _, m := range must.Value(apiv1.NewMembersClient(conn).ListMembers(ctx, &apiv1.ListMembersRequest{})).Members {
 		all = append(all, "member "+m.Name)
 	}
-	for _, s := range must(apiv1.NewSessionsClient(conn).ListSessions(ctx, &apiv1.ListSessionsRequest{})).Sessions {
+	for _, s := range must.Value(apiv1.NewSessionsClient(conn).ListSessions(ctx, &apiv1.ListSessionsRequest{})).Sessions {
 		all = append(all, "session "+s.Holder)
 	}
-	for _, l := range must(apiv1.NewLocksClient(conn).ListLocks(ctx, &apiv1.ListLocksRequest{})).Locks {
+	for _, l := range must.Value(apiv1.NewLocksClient(conn).ListLocks(ctx, &apiv1.ListLocksRequest{})).Locks {
 		all = append(all, "lock "+l.Name)
 	}
 	return all

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/testing/must"
 )
 
 // TestMain makes the test binary act as an idle server if it is started as one.
@@ -23,7 +25,7 @@ func TestMain(m *testing.M) {
 func TestStart_ConcurrentCallsStartOne(t *testing.T) {
 	const many = 8
 	dir := filepath.Join(t.TempDir(), "dev")
-	must(t, errors.Join(os.Mkdir(dir, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}}}).save()))
+	must.Succeed(t, errors.Join(os.Mkdir(dir, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}}}).save()))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // the server never becomes ready
 	defer cancel()
 	errs := make([]error, many)
@@ -75,7 +77,7 @@ func TestStart_OverridesEphemeral(t *testing.T) {
 		dir := t.TempDir()
 		// left by an interrupted start or a machine crash
 		was := &State{Directory: dir, Servers: []Server{{Name: "s1"}}, Ephemeral: !ephemeral}
-		must(t, was.save())
+		must.Succeed(t, was.save())
 		if s, err := (&Config{Dir: dir, Servers: 1, Port: PortAny, Ephemeral: ephemeral}).prepare(); err != nil || s.Ephemeral != ephemeral {
 			t.Errorf("prepare with Ephemeral %v = %+v, %v; want that setting", ephemeral, s, err)
 		}
@@ -87,7 +89,7 @@ func TestStart_OverridesEphemeral(t *testing.T) {
 func TestStart_ClearsCrashedEphemeral(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, "s2")
-	must(t, errors.Join(os.Mkdir(left, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}, {Name: "s2"}}, Ephemeral: true}).save()))
+	must.Succeed(t, errors.Join(os.Mkdir(left, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}, {Name: "s2"}}, Ephemeral: true}).save()))
 	s, err := (&Config{Dir: dir, Servers: 1, Port: PortAny, Ephemeral: true}).prepare()
 	if err != nil || len(s.Servers) != 1 {
 		t.Errorf("prepare = %+v, %v; want one server", s, err)

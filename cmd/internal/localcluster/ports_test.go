@@ -6,17 +6,18 @@ import (
 	"testing"
 
 	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/testing/must"
 )
 
 // startIdle starts idle servers on any ports, and returns the Raft port of the first.
 func startIdle(t *testing.T, dir string) (*Cluster, int) {
 	t.Helper()
 	c, err := (&Config{Dir: dir, Servers: 2, Port: PortAny}).startProcesses()
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(c.stop)
 	_, text, _ := net.SplitHostPort(c.state.Servers[0].Raft)
 	port, err := strconv.Atoi(text)
-	must(t, err)
+	must.Succeed(t, err)
 	return c, port
 }
 
@@ -26,7 +27,7 @@ func TestStart_ReservesDeadServersPorts(t *testing.T) {
 	dir := t.TempDir()
 	for _, start := range []string{"first start", "restart"} {
 		c, port := startIdle(t, dir)
-		must(t, c.Servers[0].Kill())
+		must.Succeed(t, c.Servers[0].Kill())
 		c.ports.Close() // as when the starter of a detached cluster exits
 		if p, err := freeport.Reserve(port, 1); err == nil {
 			p.Close()

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/berth/berth/internal/testing/must"
 )
 
 // writeCluster saves a cluster with one server, whose pid is that of the test.
@@ -12,22 +14,22 @@ func writeCluster(t *testing.T, dir string) {
 	t.Helper()
 	s := &State{Directory: dir, Servers: []Server{{Name: "s1", PID: os.Getpid()}}}
 	for _, path := range []string{filepath.Join(dir, "s1", "server.json"), filepath.Join(dir, "s1.log")} {
-		must(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)))
+		must.Succeed(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)))
 	}
-	must(t, s.save())
+	must.Succeed(t, s.save())
 }
 
 func load(t *testing.T, dir string) *State {
 	t.Helper()
 	s, err := Load(dir)
-	must(t, err)
+	must.Succeed(t, err)
 	return s
 }
 
 func TestLoad_CopiedDirectory(t *testing.T) {
 	original, backup := filepath.Join(t.TempDir(), "dev"), filepath.Join(t.TempDir(), "backup")
 	writeCluster(t, original)
-	must(t, os.CopyFS(backup, os.DirFS(original)))
+	must.Succeed(t, os.CopyFS(backup, os.DirFS(original)))
 	if s := load(t, original); !s.IsRunning() {
 		t.Error("IsRunning of the original = false, want true")
 	}
@@ -35,7 +37,7 @@ func TestLoad_CopiedDirectory(t *testing.T) {
 	if s.IsRunning() {
 		t.Error("IsRunning of the copy = true, want false")
 	}
-	must(t, s.remove())
+	must.Succeed(t, s.remove())
 	if _, err := os.Stat(backup); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Stat of the copy = %v, want ErrNotExist", err)
 	}
@@ -50,7 +52,7 @@ func TestLoad_RelativeDirectory(t *testing.T) {
 		t.Chdir(dir)
 		writeCluster(t, "data")
 	}
-	must(t, load(t, filepath.Join(there, "data")).remove())
+	must.Succeed(t, load(t, filepath.Join(there, "data")).remove())
 	if _, err := os.Stat(filepath.Join(there, "data")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Stat of the cluster's directory = %v, want ErrNotExist", err)
 	}
@@ -63,7 +65,7 @@ func TestLoad_RenamedDirectory(t *testing.T) {
 	dir := t.TempDir()
 	before, after := filepath.Join(dir, "before"), filepath.Join(dir, "after")
 	writeCluster(t, before)
-	must(t, os.Rename(before, after))
+	must.Succeed(t, os.Rename(before, after))
 	if s := load(t, after); !s.IsRunning() {
 		t.Error("IsRunning after the rename = false, want true")
 	}
@@ -88,12 +90,5 @@ func TestRemove_AlreadyRemoved(t *testing.T) {
 		if err := s.remove(); err != nil {
 			t.Error(err)
 		}
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

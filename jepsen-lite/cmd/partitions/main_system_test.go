@@ -15,16 +15,10 @@ import (
 
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/scratch"
+	"github.com/berth/berth/internal/testing/must"
 )
 
 const nobody = 65534
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // checkOutput runs a command, and returns the submatches of a pattern in its output.
 func checkOutput(t *testing.T, c *exec.Cmd, status int, pattern string) []string {
@@ -40,15 +34,15 @@ func checkOutput(t *testing.T, c *exec.Cmd, status int, pattern string) []string
 // userDir returns a new directory in parent that belongs to an ordinary user.
 func userDir(t *testing.T, parent string) string {
 	dir, err := scratch.New(parent, "berth-user")
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	must(t, os.Chown(dir, nobody, nobody))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+	must.Succeed(t, os.Chown(dir, nobody, nobody))
 	return dir
 }
 
 func TestPartitions_OrdinaryUser(t *testing.T) {
 	berth := filepath.Join(userDir(t, "/tmp"), "berth")
-	must(t, proctest.Install(berth, false))
+	must.Succeed(t, proctest.Install(berth, false))
 	home, tmp := userDir(t, scratch.InMemory()), userDir(t, "/tmp")
 	asUser := func(program string, args ...string) *exec.Cmd {
 		c := exec.CommandContext(t.Context(), program, args...)
@@ -60,7 +54,7 @@ func TestPartitions_OrdinaryUser(t *testing.T) {
 	t.Run("passes", func(t *testing.T) {
 		match := checkOutput(t, asUser(berth, "fault", "run", "partitions", "--duration", "4s"), 0, `report: (\S+)`)
 		_, err := os.Stat(filepath.Join(home, strings.TrimPrefix(match[1], home)))
-		must(t, err)
+		must.Succeed(t, err)
 	})
 	t.Run("exit status", func(t *testing.T) {
 		checkOutput(t, asUser(berth, "fault", "run", "partitions", "--duration", "1s"), 2, "invalid --duration")
@@ -73,14 +67,14 @@ func TestPartitions_OrdinaryUser(t *testing.T) {
 	t.Run("Ctrl-C", func(t *testing.T) {
 		c := asUser(berth, "fault", "run", "partitions")
 		log, err := c.StderrPipe()
-		must(t, err)
-		must(t, c.Start())
+		must.Succeed(t, err)
+		must.Succeed(t, c.Start())
 		for lines := bufio.NewScanner(log); lines.Scan(); {
 			if strings.HasPrefix(lines.Text(), "steady:") {
 				break
 			}
 		}
-		must(t, syscall.Kill(-c.Process.Pid, syscall.SIGINT))
+		must.Succeed(t, syscall.Kill(-c.Process.Pid, syscall.SIGINT))
 		rest, _ := io.ReadAll(log)
 		if err := c.Wait(); c.ProcessState.ExitCode() != exitInterrupted || !strings.Contains(string(rest), "broken off") {
 			t.Errorf("got %v with\n%s\nwant status %d with a verdict", err, rest, exitInterrupted)
@@ -98,7 +92,7 @@ func TestPartitions_WithoutNamespaces(t *testing.T) {
 	c.Dir = "../../.."
 	match := checkOutput(t, c, 0, `(?s)simulator's partitions instead.*report: (\S+)`)
 	page, err := os.ReadFile(match[1])
-	must(t, err)
+	must.Succeed(t, err)
 	if want := "All checks passed"; !strings.Contains(string(page), want) {
 		t.Errorf("%s lacks %q", match[1], want)
 	}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/grpcroute"
 	"github.com/berth/berth/lookupclient/lookuptest"
@@ -110,20 +111,13 @@ func (loops) StreamingOutputCall(_ *pb.StreamingOutputCallRequest, s pb.TestServ
 	return err
 }
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 func TestStream_EndsWithStop(t *testing.T) {
 	for name, open := range map[string]func(context.Context, pb.TestServiceClient) grpc.ClientStream{
 		"quiet": func(ctx context.Context, c pb.TestServiceClient) grpc.ClientStream {
-			return must(c.FullDuplexCall(ctx))
+			return must.Value(c.FullDuplexCall(ctx))
 		},
 		"busy": func(ctx context.Context, c pb.TestServiceClient) grpc.ClientStream {
-			s := must(c.FullDuplexCall(ctx))
+			s := must.Value(c.FullDuplexCall(ctx))
 			go func() {
 				for s.Send(&pb.StreamingOutputCallRequest{}) == nil {
 					time.Sleep(70 * time.Millisecond)
@@ -132,10 +126,10 @@ func TestStream_EndsWithStop(t *testing.T) {
 			return s
 		},
 		"quiet upload": func(ctx context.Context, c pb.TestServiceClient) grpc.ClientStream {
-			return must(c.StreamingInputCall(ctx))
+			return must.Value(c.StreamingInputCall(ctx))
 		},
 		"subscriber": func(ctx context.Context, c pb.TestServiceClient) grpc.ClientStream {
-			return must(c.HalfDuplexCall(ctx))
+			return must.Value(c.HalfDuplexCall(ctx))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -163,9 +157,9 @@ func TestStream_EndsWithStop(t *testing.T) {
 
 func TestStream_EndsWithLease(t *testing.T) {
 	inRoom(t, nil, func(t *testing.T, r *room) {
-		s := must(r.stub.FullDuplexCall(t.Context()))
+		s := must.Value(r.stub.FullDuplexCall(t.Context()))
 		//lint:ignore SA1019 the test only observes the activation.
-		a := must(r.member.Activation(t.Context(), cart("1"), 0))
+		a := must.Value(r.member.Activation(t.Context(), cart("1"), 0))
 		r.cluster.CutMember("m")
 		<-a.Context().Done()
 		_ = s.Send(&pb.StreamingOutputCallRequest{})
@@ -177,7 +171,7 @@ func TestStream_EndsWithLease(t *testing.T) {
 
 func TestStream_TransfersFinish(t *testing.T) {
 	inRoom(t, nil, func(t *testing.T, r *room) {
-		s := must(r.stub.StreamingInputCall(t.Context()))
+		s := must.Value(r.stub.StreamingInputCall(t.Context()))
 		left := r.leave(t)
 		for range 10 {
 			time.Sleep(300 * time.Millisecond)
@@ -189,7 +183,7 @@ func TestStream_TransfersFinish(t *testing.T) {
 		<-left
 	})
 	inRoom(t, nil, func(t *testing.T, r *room) {
-		s := must(r.stub.StreamingOutputCall(t.Context(), &pb.StreamingOutputCallRequest{}))
+		s := must.Value(r.stub.StreamingOutputCall(t.Context(), &pb.StreamingOutputCallRequest{}))
 		left := r.leave(t)
 		var err error
 		for err == nil {
@@ -209,7 +203,7 @@ func TestFrozenOwner(t *testing.T) {
 		<-s.Context().Done()
 		return nil
 	})}, func(t *testing.T, r *room) {
-		s, errs := must(r.stub.FullDuplexCall(t.Context())), make(chan error, 2)
+		s, errs := must.Value(r.stub.FullDuplexCall(t.Context())), make(chan error, 2)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		go func() { errs <- s.RecvMsg(&pb.Empty{}) }()
@@ -235,7 +229,7 @@ func TestFrozenOwner(t *testing.T) {
 func TestUnmarkedResponse(t *testing.T) {
 	for _, dead := range []bool{false, true} {
 		inRoom(t, []grpc.ServerOption{}, func(t *testing.T, r *room) {
-			must(r.cluster.Client().Resolve(t.Context(), cart("1")))
+			must.Value(r.cluster.Client().Resolve(t.Context(), cart("1")))
 			if dead {
 				r.member.Close()
 				time.Sleep(100 * time.Millisecond)
@@ -259,24 +253,24 @@ func TestStream_EndsAloneAtHandlerTimeout(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			kind := lookupclient.Kind{Serial: true, HandlerTimeout: time.Second, StopTimeout: 3 * time.Second}
 			inRoomOf(t, kind, nil, func(t *testing.T, r *room) {
-				before := must(r.cluster.Client().Resolve(t.Context(), cart("1")))
+				before := must.Value(r.cluster.Client().Resolve(t.Context(), cart("1")))
 				begin := time.Now()
 				var s grpc.ClientStream
 				if tt.isUpload {
-					s = must(r.stub.StreamingInputCall(t.Context()))
+					s = must.Value(r.stub.StreamingInputCall(t.Context()))
 					for s.SendMsg(&pb.StreamingInputCallRequest{}) == nil {
 						time.Sleep(70 * time.Millisecond)
 					}
 				} else {
-					s = must(r.stub.FullDuplexCall(t.Context()))
+					s = must.Value(r.stub.FullDuplexCall(t.Context()))
 				}
 				err := s.RecvMsg(&pb.Empty{})
 				if took := time.Since(begin).Round(time.Second / 2); status.Code(err) != codes.Unavailable || took != tt.wantEnd {
 					t.Errorf("got %v after %v, want Unavailable after %v", err, took, tt.wantEnd)
 				}
 				time.Sleep(5 * time.Second)
-				must(r.stub.EmptyCall(t.Context(), &pb.Empty{}))
-				if after := must(r.cluster.Client().Resolve(t.Context(), cart("1"))); after.Epoch != before.Epoch {
+				must.Value(r.stub.EmptyCall(t.Context(), &pb.Empty{}))
+				if after := must.Value(r.cluster.Client().Resolve(t.Context(), cart("1"))); after.Epoch != before.Epoch {
 					t.Errorf("got epoch %d, want the same activation, %d", after.Epoch, before.Epoch)
 				}
 			})
