@@ -99,8 +99,8 @@ func eachDocument(t *testing.T, f func(t *testing.T, d document)) {
 }
 
 func isStale(err error) bool {
-	var stale *fence.StaleError
-	return errors.As(err, &stale)
+	_, ok := errors.AsType[*fence.StaleError](err)
+	return ok
 }
 
 // A claim rejects the previous owner before the new one has written anything.

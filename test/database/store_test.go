@@ -109,8 +109,8 @@ func openSQLite(path string) (store, error) {
 	}
 	const busy = 5
 	return &sqlStore{db, []string{"CREATE TABLE journal (seq INTEGER PRIMARY KEY AUTOINCREMENT, token BIGINT)"}, func(err error) bool {
-		var e *sqlite.Error
-		return errors.As(err, &e) && e.Code()&0xff == busy
+		e, ok := errors.AsType[*sqlite.Error](err)
+		return ok && e.Code()&0xff == busy
 	}}, nil
 }
 
@@ -126,8 +126,8 @@ func openPostgres(dir string) (store, error) {
 		return nil, err
 	}
 	return &sqlStore{db, []string{"CREATE TABLE journal (seq BIGSERIAL PRIMARY KEY, token BIGINT)"}, func(err error) bool {
-		var e *pq.Error
-		return errors.As(err, &e) && (e.Code == "40001" || e.Code == "40P01")
+		e, ok := errors.AsType[*pq.Error](err)
+		return ok && (e.Code == "40001" || e.Code == "40P01")
 	}}, nil
 }
 

@@ -94,8 +94,7 @@ func (p *planCmd) run(ctx context.Context) error {
 	}
 	var predicted *fsm.Prediction
 	p.WithSpinner("predicting", func() { predicted, err = fsm.Predict(v, p.change) })
-	var invalid *fsm.WhatIfError
-	if errors.As(err, &invalid) {
+	if _, ok := errors.AsType[*fsm.WhatIfError](err); ok {
 		return cli.Usagef("%v", err)
 	}
 	if err != nil {

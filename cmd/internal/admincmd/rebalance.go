@@ -98,8 +98,7 @@ func (r *rebalanceCmd) run(ctx context.Context) error {
 		}
 		var plan *fsm.Rebalanced
 		r.WithSpinner("planning", func() { plan, err = fsm.Rebalance(v, r.options) })
-		var invalid *fsm.RebalanceError
-		if errors.As(err, &invalid) {
+		if invalid, ok := errors.AsType[*fsm.RebalanceError](err); ok {
 			return cli.Usagef("%s", invalid.Rule)
 		}
 		if err != nil {

@@ -107,8 +107,8 @@ func (r *rebalanceCmd) move(ctx context.Context, c *lookupclient.Client, m plann
 		}
 		return nil
 	}
-	var e *lookupclient.Error
-	if !errors.As(err, &e) {
+	e, ok := errors.AsType[*lookupclient.Error](err)
+	if !ok {
 		e = &lookupclient.Error{Reason: apiv1.ReasonUnsettled, Message: err.Error()} // --wait has expired
 	}
 	m.line.Error = &apiv1.Error{Reason: string(e.Reason), Message: e.Message, Metadata: e.Metadata}

@@ -113,8 +113,7 @@ func TestRebalance_ReportsOutcomes(t *testing.T) {
 	}}
 	r := &rebalanceCmd{parallel: 3, wait: 2 * time.Second}
 	stderr, err := m.runRebalance(t.Context(), t, r, 10)
-	var status *cli.ExitError
-	if !errors.As(err, &status) {
+	if _, ok := errors.AsType[*cli.ExitError](err); !ok {
 		t.Errorf("got %v, want an ExitError", err)
 	}
 	if a := &r.result; a.Moved != 5 || a.Overtaken != 2 || a.Refused != 1 || a.Elsewhere != 1 || a.Unfinished != 1 || len(a.Failures) != 5 {

@@ -59,8 +59,7 @@ func (f *lockFlags) addTo(c *cobra.Command, ttl time.Duration) {
 func (f *lockFlags) mode() (placement.LockMode, error) {
 	session := placement.Session{TTL: f.ttl, Holder: f.holder}
 	if err := session.Validate(); err != nil {
-		var field *placement.SessionError
-		if errors.As(err, &field) { // the fields have the same names as the flags
+		if field, ok := errors.AsType[*placement.SessionError](err); ok { // the fields have the same names as the flags
 			return 0, cli.Usagef("invalid --%s: %s", field.Field, field.Rule)
 		}
 		return 0, cli.Usagef("%v", err)
@@ -176,9 +175,8 @@ func (cmd *lockCmd) releaseCommand() *cobra.Command {
 				ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
 				defer cancel()
 				resp, err := apiv1.NewLocksClient(c.Conn()).ReleaseLock(ctx, &req)
-				var call *lookupclient.Error
 				// the session still holds the lock, so a script must not see LOCK_LOST
-				if errors.As(err, &call) && call.Metadata["ownToken"] != "" {
+				if call, ok := errors.AsType[*lookupclient.Error](err); ok && call.Metadata["ownToken"] != "" {
 					call.Reason = apiv1.ReasonInvalidArgument
 				}
 				if err != nil {
