@@ -3,6 +3,9 @@
 //
 // The table omits the combinations that can do no harm of their own. A statement that is late while
 // nothing happens is only slow, and a read or a deactivation has no change that could be lost or doubled.
+//
+// The test of this package has a model of the stores that users write. For each single deviation from
+// the manual's rules that can lose, double or hide a write, it requires a row, or a reason for none.
 package faulttable
 
 import "slices"
@@ -10,12 +13,13 @@ import "slices"
 // Phase is the part of a key's life in which the service sends a statement.
 type Phase string
 
-// The phases.
+// The phases. Before a ReadLoad, the key has left its owner, changed and returned.
 const (
 	Write        Phase = "a write"
 	FirstWrite   Phase = "a key's first write"
 	Load         Phase = "a load"
 	FirstLoad    Phase = "a new key's load"
+	ReadLoad     Phase = "a read's load"
 	Read         Phase = "a read"
 	Deactivation Phase = "a deactivation"
 )
@@ -23,13 +27,17 @@ const (
 // Fate is what happens to the statement.
 type Fate string
 
-// The fates. All but Late break the statement's connection.
+// The fates.
 const (
 	Late         Fate = "is late"
 	LateBroken   Fate = "outlives its connection"
 	Discarded    Fate = "is discarded"
 	ResponseLost Fate = "loses its response"
+	ResponseLate Fate = "gets its response late"
 )
+
+// BreaksConnection reports whether the sender gets an error.
+func (f Fate) BreaksConnection() bool { return f != Late && f != ResponseLate }
 
 // Meanwhile is what else happens to the key.
 type Meanwhile string
@@ -37,13 +45,19 @@ type Meanwhile string
 // The requests that wait have reached the owner before the statement meets its fate. Those that
 // follow start after the connection has broken. With Reload, the owner loads the key again, and the
 // statement arrives just before its counterpart in the next write.
+//
+// In a service that checks a version, a write fails on a bad copy, and so repairs it before a read sees
+// it. That is why the new owner does not write with ReadTakeover.
 const (
 	Nothing      Meanwhile = ""
 	WritesWait   Meanwhile = " while writes wait"
 	WritesFollow Meanwhile = " and writes follow"
+	WriteFollows Meanwhile = " and one write follows"
+	WritePasses  Meanwhile = " while a write passes"
 	ReadWaits    Meanwhile = " while a read waits"
 	Reload       Meanwhile = " and arrives after a reload"
 	Takeover     Meanwhile = " during a takeover"
+	ReadTakeover Meanwhile = " while a new owner only reads"
 )
 
 // Row is a fault for each statement of a phase.
@@ -65,9 +79,27 @@ func (r *Row) String() string {
 // Step returns the line that marks the row in the story of a key.
 func (r *Row) Step() string { return "the fault: " + r.String() }
 
-// IsOvertaken reports whether the statement, or a copy that is resent, may reach the database after
-// newer writes or a newer load. The stored value can then be wrong while the owner's copy is intact.
-func (r *Row) IsOvertaken() bool { return r.Meanwhile == Takeover || r.Fate == LateBroken }
+// HasTakeover reports whether the sender of the statement loses its lease.
+func (r *Row) HasTakeover() bool { return r.Meanwhile == Takeover || r.Meanwhile == ReadTakeover }
+
+// HasGates reports whether the statement also arrives between those of the new owner's load. Only a
+// write has a change that a load could miss.
+func (r *Row) HasGates() bool {
+	return r.HasTakeover() && r.Fate == Late && (r.Phase == Write || r.Phase == FirstWrite)
+}
+
+// ReadsCopy is for a service whose reads send statements. Such a read may save the copy, and so repair
+// the stored value. The result has an entry for each key that a statement needs, which is true if the
+// owner's copy is read before the stored value.
+func (r *Row) ReadsCopy() []bool {
+	switch {
+	case r.Meanwhile == Nothing:
+		return []bool{true, false}
+	case r.Meanwhile == Takeover, r.Fate == LateBroken:
+		return []bool{false} // the statement follows newer writes, and damages only the stored value
+	}
+	return []bool{true}
+}
 
 const (
 	checkBoth = "Check the epoch and a version in the statement that writes."
@@ -76,8 +108,13 @@ const (
 	claimFirst = "The previous owner's write succeeds after the new owner has loaded, or its rejection is ignored. " +
 		"Store the epoch before or with each load, check it in the statement that writes, and fail the request if no row has changed. " +
 		"A save in a hook needs that check too, and a read must wait for the load."
-	lateClaim = "The previous owner's claim lowers the epoch, or its rejection is ignored. " +
-		"Fail a load if the stored epoch is larger, and write with the request's epoch, not the row's."
+	claimForReads = "Store the epoch before or with each load, also in a read, and check it in the statement that writes. " +
+		"A version does not replace the epoch. A write that matches no row has failed."
+	claimNewKey = "The previous owner creates a key after the new owner has found none. " +
+		"Claim a key that has no row yet, or keep no copy of it. " + claimForReads
+	// Without hooks, a late load is followed by its write, so this names the mistakes of both.
+	lateClaim = "The previous owner ignores the rejection of its claim or of the write that follows, or its claim lowers the epoch. " +
+		"A write that matches no row has failed. Fail a load if the stored epoch is larger, and write with the request's epoch, not the row's."
 	resentUnchecked = "The previous owner or its driver resends or undoes a write without its check, as MULTI without WATCH. " +
 		checkBoth + " " + dropCopy
 	keepNoCopy = "The service uses a copy although its load has failed or is still running, or takes an error for a missing key. " +
@@ -94,6 +131,10 @@ const (
 var Rows = []*Row{
 	{Write, Late, WritesWait, "concurrent", "Two requests for one key interleave, or a write is acknowledged before it is stored. " +
 		"Take one lock for each key around its loads and writes, and respond after the commit."},
+	{ReadLoad, ResponseLate, WritePasses, "concurrent", "A read loads the key without its lock, and replaces a newer copy. " +
+		"Take the key's lock in reads too, before the load."},
+	{Write, ResponseLate, WritePasses, "concurrent", "A write changes the copy without the key's lock, and replaces a newer one. " +
+		"Keep the lock until the copy has changed. A version protects only the row."},
 
 	{Write, Discarded, Nothing, "reset", "The service acknowledges or shows a write that has not committed. " +
 		"Change the copy and respond only after the commit. " + dropCopy},
@@ -105,6 +146,8 @@ var Rows = []*Row{
 	{Write, LateBroken, WritesFollow, "reset", "A write that seemed to fail arrives late, and overwrites newer ones. " + checkBoth},
 	{Write, LateBroken, WritesWait, "reset", "A write that seemed to fail arrives late, and overwrites those that waited behind it. " +
 		"They keep their epoch even if the activation stops, so check a version too."},
+	{Write, LateBroken, WriteFollows, "reset", "A write that seemed to fail arrives late, and its version matches again. " +
+		"Let the claim change only the epoch, and never reset the version."},
 	{Write, LateBroken, Reload, "reset", "A write that seemed to fail arrives late and takes the next version, " +
 		"and the service acknowledges the write that conflicts with it. A write that matches no row has failed. " + dropCopy},
 
@@ -120,8 +163,8 @@ var Rows = []*Row{
 	{Load, Discarded, ReadWaits, "reset", keepNoCopy},
 	{Load, ResponseLost, WritesFollow, "reset", "A claim that runs twice has another result. Accept an equal epoch, and return the value."},
 	{Load, LateBroken, WritesFollow, "reset", loadSaves},
-	{FirstLoad, Discarded, WritesFollow, "reset", keepNoCopy},
-	{FirstLoad, ResponseLost, WritesFollow, "reset", keepNoCopy},
+	{ReadLoad, Discarded, Nothing, "reset", "A read shows an empty or an old copy although its load has failed. " +
+		"Fail the read, and keep a copy only from a load that has succeeded under this epoch."},
 	{FirstLoad, LateBroken, WritesFollow, "reset", createErases},
 	{Read, LateBroken, WritesFollow, "reset", readSaves},
 	{Deactivation, LateBroken, WritesFollow, "reset", hookSaves},
@@ -136,8 +179,11 @@ var Rows = []*Row{
 	{FirstLoad, Late, Takeover, "freeze", lateClaim + " Or: " + createErases},
 	{Read, Late, Takeover, "freeze", readSaves},
 	{Deactivation, Late, Takeover, "freeze", hookSaves},
+	{Write, Late, ReadTakeover, "freeze", "The previous owner's write is acknowledged after the new owner has loaded. " + claimForReads},
+	{FirstWrite, Late, ReadTakeover, "freeze", claimNewKey},
+	{FirstLoad, Late, ReadTakeover, "freeze", claimNewKey},
 	{Write, Discarded, Takeover, "freeze", resentUnchecked},
-	{Write, ResponseLost, Takeover, "freeze", resentUnchecked},
+	{FirstWrite, Discarded, Takeover, "freeze", resentUnchecked},
 }
 
 // Of returns the rows of an experiment.

@@ -25,7 +25,7 @@ type Request struct {
 	Status int    `json:"status,omitempty"`
 	Detail string `json:"detail,omitempty"`
 	// Observed reports that the response shows the key's state: the Count of a counter, or else the
-	// numbers of the writes that were Seen in a set.
+	// numbers of the writes that were Seen in a set. A write that was applied twice is there twice.
 	Observed bool   `json:"observed,omitempty"`
 	Count    *int64 `json:"count,omitempty"`
 	Seen     []int  `json:"seen,omitempty"`

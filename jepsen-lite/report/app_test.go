@@ -31,3 +31,26 @@ func TestWrite_App(t *testing.T) {
 		}
 	}
 }
+
+func TestWrite_AppOpensWithTheFailure(t *testing.T) {
+	h, err := history.Open("../history/testdata/history-12.jsonl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.Experiments[0].V.Risk += "; not tested: a load"
+	banner := func() string {
+		var page strings.Builder
+		if err := Write(&page, h, check.Run(h, check.Options{}), Options{}); err != nil {
+			t.Fatal(err)
+		}
+		text, _, _ := strings.Cut(page.String(), "</header>")
+		return text
+	}
+	if strings.Contains(banner(), "not tested") {
+		t.Error("the banner of a failed run says what was not tested, want only the failure")
+	}
+	h.Requests = nil
+	if !strings.Contains(banner(), "not tested: a load") {
+		t.Error("the banner of a run without a violation lacks what was not tested")
+	}
+}

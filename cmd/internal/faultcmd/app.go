@@ -108,8 +108,11 @@ func printAppResult(r *output.Rows, result *runner.AppResult) {
 	default:
 		r.Line("INCONCLUSIVE: %s", result.Why)
 	}
-	for _, what := range result.NotTested {
-		r.Line("not tested: %s", what)
+	// These lines qualify a pass, and would bury a failure.
+	if result.Verdict != verdictFailed {
+		for _, what := range result.NotTested {
+			r.Line("not tested: %s", what)
+		}
 	}
 	r.Line("report: %s", result.Report)
 }

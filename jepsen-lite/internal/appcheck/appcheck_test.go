@@ -27,11 +27,12 @@ func count(begin, end, n int64) Request {
 
 func TestCheck_FindsViolations(t *testing.T) {
 	for want, requests := range map[string][]Request{
-		"write 1 was acknowledged":            {write(1, 2, 1, 200), set(3, 4)},
-		"write 1 was read":                    {write(1, 2, 1, 500), set(3, 4, 1), set(5, 6)},
-		"the acknowledged writes add up to 2": {write(1, 3, 1, 200), write(2, 4, 2, 204), count(5, 6, 1)},
-		"have since added 1":                  {write(1, 2, 1, 0), count(3, 4, 1), write(5, 6, 2, 200), count(7, 8, 1)},
-		"that were sent add up to 1":          {write(1, 2, 1, 200), count(3, 4, 2), write(5, 6, 2, 200)},
+		"write 1 was acknowledged":                  {write(1, 2, 1, 200), set(3, 4)},
+		"write 1 was read":                          {write(1, 2, 1, 500), set(3, 4, 1), set(5, 6)},
+		"write 1 was sent once, and is shown twice": {write(1, 2, 1, 200), set(3, 4, 1, 1)},
+		"the acknowledged writes add up to 2":       {write(1, 3, 1, 200), write(2, 4, 2, 204), count(5, 6, 1)},
+		"have since added 1":                        {write(1, 2, 1, 0), count(3, 4, 1), write(5, 6, 2, 200), count(7, 8, 1)},
+		"that were sent add up to 1":                {write(1, 2, 1, 200), count(3, 4, 2), write(5, 6, 2, 200)},
 	} {
 		if got := Check(requests, true); got == nil || !strings.Contains(got.Why, want) {
 			t.Errorf("Check = %+v, want %q", got, want)
@@ -110,7 +111,7 @@ func TestSummarize_ListsWhatWasNotTestedOnce(t *testing.T) {
 }
 
 func TestAdvice_NamesSectionsOfTheManual(t *testing.T) {
-	for _, a := range append(slices.Collect(maps.Values(adviceByExperiment)), duplicateAdvice, generalAdvice) {
+	for _, a := range append(slices.Collect(maps.Values(adviceByExperiment)), workersAdvice, duplicateAdvice, generalAdvice) {
 		file, anchor, _ := strings.Cut(a.manual, "#")
 		page, err := os.ReadFile("../../../" + file)
 		heading := "# " + strings.ReplaceAll(anchor, "-", " ") + "\n"
@@ -137,5 +138,27 @@ func TestAdvice_FollowsFromTheFault(t *testing.T) {
 	}
 	if got := adviceFor(&Violation{Experiment: "reset"}); got != generalAdvice {
 		t.Errorf("a story without a fault: got %+v, want the general advice", got)
+	}
+}
+
+func TestAdvice_FollowsFromTheStepsWithoutAFault(t *testing.T) {
+	for _, x := range []struct {
+		experiment string
+		steps      []string
+		want       advice
+	}{
+		{"concurrent", []string{StepReads, StepReads}, workersAdvice},
+		{"concurrent", []string{StepMoves + "app-2"}, adviceByExperiment["move"]},
+		{"freeze", []string{StepMoves + "app-2", StepMoves + "app-1"}, adviceByExperiment["move"]},
+		{"concurrent", []string{"6 writes start at once", StepMoves + "app-2"}, adviceByExperiment["concurrent"]},
+		{"kill", nil, adviceByExperiment["kill"]},
+	} {
+		v := &Violation{Experiment: x.experiment, Story: []Line{{Kind: kindStep, Text: "app-1" + StepOwns}, {Kind: kindEvidence}}}
+		for _, text := range x.steps {
+			v.Story = append(v.Story, Line{Kind: kindStep, Text: text})
+		}
+		if got := adviceFor(v); got != x.want {
+			t.Errorf("%s with %q: got %q, want %q", x.experiment, x.steps, got.cause, x.want.cause)
+		}
 	}
 }

@@ -43,6 +43,12 @@ func Check(requests []Request, complete bool) *Finding {
 func precedes(a, b *Request) bool { return a.At < b.V.Begin }
 
 func checkSet(requests []Request, read *Request) *Finding {
+	for i, write := range read.V.Seen {
+		if slices.Contains(read.V.Seen[:i], write) {
+			why := fmt.Sprintf("write %d was sent once, and is shown twice at %s", write, seconds(read.At))
+			return &Finding{Why: why, read: read, duplicate: true}
+		}
+	}
 	for i := range requests {
 		earlier := &requests[i]
 		if !precedes(earlier, read) {

@@ -1,9 +1,9 @@
 // Package appcheck judges the history of berth fault app, and explains a violation. The terminal,
 // the HTML report and berth check all take their verdict from [Summarize].
 //
-// A read must show every write that was acknowledged or read before the read began. A counter must
-// also not exceed the writes that were sent. These rules use only the order of requests, so a slow
-// machine cannot cause a violation.
+// A read must show every write that was acknowledged or read before the read began. A set must not
+// show a write twice, and a counter must not exceed the writes that were sent. These rules use only the
+// order of requests, so a slow machine cannot cause a violation.
 package appcheck
 
 import (

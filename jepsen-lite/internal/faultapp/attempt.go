@@ -23,6 +23,8 @@ const (
 	lockTime = time.Second
 	// reactionTime is how long a service or a database gets for something that it usually does at once.
 	reactionTime = 5 * time.Second
+	// progressInterval is the least time between two lines about the progress of an experiment.
+	progressInterval = 10 * time.Second
 )
 
 var errUnavailable = errors.New("the service stayed unavailable")
@@ -37,6 +39,8 @@ type attempt struct {
 	keys     []*key
 	pending  sync.WaitGroup
 	untested []string
+	// progressAt is when the attempt has started, or has last logged its progress.
+	progressAt time.Time
 }
 
 // outcome is the result of an attempt.
@@ -47,7 +51,7 @@ type outcome struct {
 }
 
 func (r *run) try(ctx context.Context, e experiment) outcome {
-	a := &attempt{run: r, name: e.name}
+	a := &attempt{run: r, name: e.name, progressAt: time.Now()}
 	a.ctx, a.cancel = context.WithCancelCause(ctx)
 	defer a.cancel(nil)
 	risk := e.script(a)
@@ -85,6 +89,14 @@ func (a *attempt) decided() bool { return a.failed() || a.check() != nil }
 func (a *attempt) noteUntested(what string) {
 	if !slices.Contains(a.untested, what) {
 		a.untested = append(a.untested, what)
+	}
+}
+
+// logProgress shows that a long experiment does not hang.
+func (a *attempt) logProgress(format string, args ...any) {
+	if time.Since(a.progressAt) >= progressInterval {
+		a.progressAt = time.Now()
+		a.logf(a.name, format, args...)
 	}
 }
 

@@ -26,7 +26,7 @@ type gate struct {
 	at    holdproxy.Position
 }
 
-// noGate is never reached, so the new owner completes its writes first.
+// noGate is never reached, so the new owner completes its requests first.
 var noGate = gate{math.MaxInt, holdproxy.Position{Named: math.MaxInt}}
 
 // place names the cell within its row.
@@ -40,30 +40,32 @@ func (c cell) place() string {
 // cellsOf returns a cell without a gate for each statement of each row.
 func (a *attempt) cellsOf(rows ...*faulttable.Row) (cells []cell) {
 	for _, row := range rows {
+		// Only a write can be acknowledged too late, and only a separate read leaves the copy unrepaired.
+		if row.Meanwhile == faulttable.ReadTakeover && !(a.workload.hasRead() && a.isInWrite(row.Phase)) {
+			continue
+		}
+		readsCopy := []bool{true}
+		if len(a.survey().traces[faulttable.Read]) > 0 {
+			readsCopy = row.ReadsCopy()
+		}
 		for _, s := range a.statementsOf(row.Phase) {
-			c := cell{Row: row, statement: s, gate: noGate, readsCopy: true}
-			// A read that sends statements may save the copy, and so repair the stored value.
-			if len(a.survey().traces[faulttable.Read]) > 0 {
-				if row.Meanwhile == faulttable.Nothing {
-					cells = append(cells, c) // the copy and the stored value each need their own key
-				}
-				c.readsCopy = row.Meanwhile != faulttable.Nothing && !row.IsOvertaken()
+			for _, reads := range readsCopy {
+				cells = append(cells, cell{Row: row, statement: s, gate: noGate, readsCopy: reads})
 			}
-			cells = append(cells, c)
 		}
 	}
 	return cells
 }
 
-// gatesOf returns the gates for the late statements of a phase: one after each statement of the new
-// owner's load. A service without a load reads in each write, so it gets gates between the statements
-// of its first write. Only a write has gates: the others have no change that a load could miss.
-func (a *attempt) gatesOf(phase faulttable.Phase) (gates []gate) {
-	if phase != faulttable.Write && phase != faulttable.FirstWrite {
+// gatesOf returns the gates for the statements of a row: one after each statement of the new owner's
+// load. A service without a load reads in each write, so it gets gates between the statements of its
+// first write.
+func (a *attempt) gatesOf(row *faulttable.Row) (gates []gate) {
+	if !row.HasGates() {
 		return nil
 	}
 	next := a.survey().takeover
-	if first := a.survey().creation; phase == faulttable.FirstWrite && first.load > next.load {
+	if first := a.survey().creation; row.Phase == faulttable.FirstWrite && first.load > next.load {
 		next = first // the new owner may find no row either
 	}
 	statements := a.choose(next.all[:next.load], faulttable.Load)
@@ -71,8 +73,12 @@ func (a *attempt) gatesOf(phase faulttable.Phase) (gates []gate) {
 		a.noteNoLoad()
 		statements = a.choose(next.all, faulttable.Write)
 	}
+	end := len(next.all)
+	if row.Meanwhile == faulttable.ReadTakeover {
+		end = next.load // no write follows the load
+	}
 	for _, s := range statements {
-		if s.number < len(next.all) {
+		if s.number < end {
 			gates = append(gates, gate{s.number, next.all[s.number]})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/berth/berth/internal/faulttable"
+	"github.com/berth/berth/jepsen-lite/internal/appcheck"
 )
 
 // experiment is a script that returns what it has put at risk.
@@ -38,10 +39,14 @@ func Names() (names []string) {
 	return names
 }
 
-// concurrent lets six writes race each statement of a held one, and six more hit a new key.
+// concurrent lets writes race a held statement or its response, and six more hit a new key.
 func concurrent(a *attempt) string {
+	// This comes before the survey, in which a second worker process would look like a bad move.
+	if readTogether(a); a.decided() {
+		return ""
+	}
 	r := &runner{attempt: a}
-	r.run(a.cellsOf(faulttable.Of(a.name)...))
+	r.run(a.cellsOf(faulttable.Of(a.name)...), 0)
 	r.noteUnreached()
 	_, loaded := a.ownedKey()
 	fresh := a.newKey()
@@ -52,7 +57,25 @@ func concurrent(a *attempt) string {
 		a.read(loaded, fresh) // the owner's copies
 	}
 	a.readStored(loaded, fresh)
-	return "6 writes at once hit a loaded key, a new one, and " + english.Plural(len(r.reached), "key", "") + " with a held write"
+	return "6 writes at once hit a loaded key, a new one, and " + english.Plural(len(r.reached), "key", "") + " with a held statement"
+}
+
+// readTogether alternates a write with six reads at once. Requests that run one at a time reuse one
+// connection to the service, and so never reach the copy of a second worker process.
+func readTogether(a *attempt) {
+	const rounds, reads = 6, 6
+	if !a.workload.hasRead() {
+		return
+	}
+	owner, k := a.ownedKey()
+	for range rounds {
+		a.note(k, appcheck.StepReads)
+		for range reads {
+			a.startRead(k, owner)
+		}
+		a.heal()
+		a.write(k, owner)
+	}
 }
 
 // moveAndReturn lets keys leave, change and return. The first request at an owner may repair its old
@@ -113,11 +136,15 @@ func kill(a *attempt) string {
 // reset breaks a database connection in each statement that the service sends for a key.
 func reset(a *attempt) string {
 	r := &runner{attempt: a}
-	r.run(a.cellsOf(faulttable.Of(a.name)...))
+	r.run(a.cellsOf(faulttable.Of(a.name)...), 0)
 	if !slices.ContainsFunc(r.reached, func(t *trial) bool { return t.Phase == faulttable.Write }) {
 		a.fail(errNothingHeld)
 	}
 	r.noteUnreached()
+	if a.repeatsValues {
+		a.noteUntested("a write that is applied twice, because the response repeats values even without faults: " +
+			"use a route that shows each value once")
+	}
 	return "connections broke: " + r.countReached(func(t *trial) string { return "in " + string(t.Phase) })
 }
 

@@ -39,6 +39,14 @@ func (a *attempt) prepareTrials(cells []cell) (owner *instance, trials []*trial)
 	}
 	a.createKeys(owner, own)
 	a.createKeys(owner.next, foreign)
+	for _, t := range own {
+		// The owner then has an old copy, to which it might fall back.
+		if t.Phase == faulttable.ReadLoad {
+			a.move(t.key, owner.next)
+			a.write(t.key, owner.next)
+			a.awaitQuiet(t.key)
+		}
+	}
 	return owner, trials
 }
 
@@ -60,12 +68,12 @@ func (c cell) createsKey() bool {
 	return c.Phase == faulttable.FirstWrite || c.Phase == faulttable.FirstLoad
 }
 
-// isInWrite reports whether the owner sends the cell's statement while it handles a write.
-func (a *attempt) isInWrite(c cell) bool {
-	switch c.Phase {
+// isInWrite reports whether the owner sends the statements of a phase while it handles a write.
+func (a *attempt) isInWrite(phase faulttable.Phase) bool {
+	switch phase {
 	case faulttable.Load, faulttable.FirstLoad:
 		return a.survey().loadsInRequest
-	case faulttable.Read, faulttable.Deactivation:
+	case faulttable.Read, faulttable.ReadLoad, faulttable.Deactivation:
 		return false
 	}
 	return true
@@ -75,6 +83,9 @@ func (a *attempt) isInWrite(c cell) bool {
 // a forwarding instance would respond 502 and hide a late acknowledgement.
 func (a *attempt) cause(t *trial, inWrite bool) *response {
 	switch t.Phase {
+	case faulttable.ReadLoad:
+		a.requestMove(t.key, t.owner)
+		fallthrough
 	case faulttable.Read:
 		return a.send(a.workload.read, t.key, t.owner)
 	case faulttable.Deactivation:
@@ -96,7 +107,7 @@ func (a *attempt) cause(t *trial, inWrite bool) *response {
 
 // tryHold starts a trial's phase, and reports whether its statement is held in time.
 func (a *attempt) tryHold(t *trial, wait time.Duration) (held bool) {
-	k, inWrite := t.key, a.isInWrite(t.cell)
+	k, inWrite := t.key, a.isInWrite(t.Phase)
 	of := string(t.Phase)
 	if t.Phase == faulttable.Write || t.Phase == faulttable.FirstWrite {
 		of = fmt.Sprint("write ", k.writes.Load()+1)
@@ -138,7 +149,7 @@ func (a *attempt) holdAll(owner *instance, trials []*trial) (held []*trial) {
 			break
 		}
 		held = append(held, t)
-		wait = raceTime // the service's timeout for the first statement is now running
+		wait = a.holdTime // the service's timeout for the first statement is now running
 	}
 	return held
 }
@@ -146,7 +157,7 @@ func (a *attempt) holdAll(owner *instance, trials []*trial) (held []*trial) {
 // warmUp writes a key, and reports whether the owner has responded promptly.
 func (a *attempt) warmUp(k *key, owner *instance) bool {
 	k.watch.Follow()
-	prompt := a.poll(raceTime, a.background(func() { a.send(a.workload.write, k, owner) }))
+	prompt := a.poll(a.holdTime, a.background(func() { a.send(a.workload.write, k, owner) }))
 	a.awaitQuiet(k)
 	return prompt
 }

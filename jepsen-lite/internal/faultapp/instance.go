@@ -58,6 +58,15 @@ var upstreamPattern = regexp.MustCompile(`(?:--upstream[= ]|BERTH_UPSTREAM=)["']
 // isAgent reports whether the command shows that the instance is an agent.
 func (in *instance) isAgent() bool { return upstreamPattern.MatchString(strings.Join(in.args, " ")) }
 
+// explainWait is for a start that is slow, but may still succeed. The command of an instance that has
+// been ready once is not the cause.
+func (in *instance) explainWait() string {
+	if in.member != "" {
+		return in.name + " restarts"
+	}
+	return in.explainNotReady()
+}
+
 // explainNotReady says what the instance waits for.
 func (in *instance) explainNotReady() string {
 	if m := upstreamPattern.FindStringSubmatch(strings.Join(in.args, " ")); m != nil {
@@ -126,7 +135,7 @@ func (c *cluster) awaitMember(ctx context.Context, in *instance, after placement
 	}
 	finished := poll(ctx, reactionTime, done)
 	if !finished && ctx.Err() == nil {
-		c.logWait(in.explainNotReady())
+		c.logWait(in.explainWait())
 		finished = poll(ctx, startTimeout-reactionTime, done)
 	}
 	switch {

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/internal/appcheck"
 	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
 )
@@ -33,6 +34,7 @@ type key struct {
 
 	mu       sync.Mutex
 	requests []appcheck.Request
+	failed   []history.Request
 }
 
 const (
@@ -64,6 +66,18 @@ func (k *key) writesIn(body string) (seen []int) {
 		}
 	}
 	return seen
+}
+
+// repeatsIn returns the numbers of the writes whose values a response shows more than once.
+func (k *key) repeatsIn(body string) []int {
+	return slices.DeleteFunc(k.writesIn(body), func(write int) bool { return strings.Count(body, k.value(write)) == 1 })
+}
+
+// failures returns the requests whose responses were not usable.
+func (k *key) failures() []history.Request {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.Clone(k.failed)
 }
 
 // isShort reports whether the key's name, such as 7, may be part of any statement by chance.

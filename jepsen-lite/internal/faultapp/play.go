@@ -10,6 +10,9 @@ func (r *runner) playAtOwner(t *trial) {
 	k := t.key
 	var writes *writer
 	switch t.Meanwhile {
+	case faulttable.WritePasses:
+		r.overtakeResponse(t)
+		return
 	case faulttable.WritesWait:
 		// They avoid the owner's port, because the owner may exit after an error of its database.
 		writes = r.startSixWrites(k, t.owner.next, t.owner.next.next)
@@ -36,6 +39,8 @@ func (r *runner) playAtOwner(t *trial) {
 		fallthrough
 	case faulttable.WritesFollow:
 		writes = r.startTwoWrites(k, t.owner.next)
+	case faulttable.WriteFollows:
+		writes = r.startWrites(k, 1, t.owner.next)
 	}
 	progressed := r.poll(reactionTime+r.config.Lease, func() bool {
 		return writes.acknowledged() || k.watch.Blocked(anyInstance, lockTime)
@@ -47,6 +52,24 @@ func (r *runner) playAtOwner(t *trial) {
 			t.missed = missNoWrites
 		}
 	}
+}
+
+// overtakeResponse holds a statement's response until a write has passed it, or waits for it.
+func (r *runner) overtakeResponse(t *trial) {
+	k := t.key
+	release := t.HoldResponses()
+	defer release()
+	r.deliver(t, lockTime)
+	r.note(k, "its response is held")
+
+	before := k.watch.Mark()
+	write := r.startWrites(k, 1, t.owner)
+	// A write that waits for the key's lock sends no statement.
+	if r.poll(r.holdTime, func() bool { return k.watch.Mark() != before }) {
+		r.poll(reactionTime, func() bool { return write.acknowledged() || k.watch.Blocked(anyInstance, lockTime) })
+	}
+	write.stop()
+	r.note(k, "the response arrives")
 }
 
 // deliverAfterReload delivers a failed write's statement when the next write is about to run the same one.
@@ -113,7 +136,7 @@ func (r *runner) readResults(trials []*trial) {
 		}
 	}
 	// A service that stores its writes later may pass concurrent, whose cells break nothing.
-	breaksNothing := trials[0].Fate == faulttable.Late && r.isolation == nil
+	breaksNothing := !trials[0].Fate.BreaksConnection() && r.isolation == nil
 	if breaksNothing || len(r.survey().traces[faulttable.Deactivation]) == 0 {
 		r.readStored(keysOf(trials)...)
 		return

@@ -136,6 +136,7 @@ func (r *runner) repeatRaces() string {
 		if fruitless == fruitlessRepeatsMax || len(rs.open()) == 0 || r.decided() {
 			break
 		}
+		r.logProgress("%d of %d races", len(rs.all)-len(rs.open()), len(rs.all))
 		before := rs.progress
 		r.runRound(nextRound(rs.open()))
 		if fruitless++; rs.progress > before {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -85,6 +86,10 @@ func (a *attempt) send(t *template, k *key, via *instance) *response {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.requests = append(k.requests, appcheck.Request{At: a.recorder.Now(), V: r.Request})
+	// The read of a key that does not exist may have any response.
+	if !r.usable && k.writes.Load() > 0 {
+		k.failed = append(k.failed, r.Request)
+	}
 	return r
 }
 
@@ -119,6 +124,14 @@ func (a *attempt) observe(r *response, k *key) bool {
 		return r.Count != nil
 	}
 	r.Seen = k.writesIn(r.body)
+	switch repeats := k.repeatsIn(r.body); {
+	case len(repeats) == 0, a.repeatsValues:
+	case a.name == appcheck.Control:
+		a.repeatsValues = true
+	default:
+		r.Seen = append(r.Seen, repeats...)
+		slices.Sort(r.Seen)
+	}
 	return true
 }
 

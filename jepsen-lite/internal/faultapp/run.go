@@ -47,6 +47,10 @@ type run struct {
 	life         *life // nil before the survey
 	turns        int   // how many owners have been chosen
 	preparedKeys map[string]bool
+
+	// The control sets these.
+	holdTime      time.Duration // how long a request gets to send a statement while others are held
+	repeatsValues bool          // a response shows a value twice by design, as in a field for the newest one
 }
 
 // Run tests a service, and stops at the first violation. It returns a [*SetupError] if c is invalid, or

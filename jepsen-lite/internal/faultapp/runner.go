@@ -45,6 +45,7 @@ type runner struct {
 	isolation *isolation // nil unless the experiment has takeovers
 
 	rounds    int
+	started   int // how many cells were passed to run, or skipped
 	reached   []*trial
 	unreached []unreached
 	// unread has the keys that wait for readAfterCrash.
@@ -56,10 +57,13 @@ type unreached struct {
 	why miss
 }
 
-// run runs rounds until each cell was reached, or is recorded as unreached.
-func (r *runner) run(pending []cell) {
+// run runs rounds until each cell was reached, or is recorded as unreached. Its progress also counts the
+// cells that the experiment runs later.
+func (r *runner) run(pending []cell, later int) {
+	r.started += len(pending)
 	fruitless := 0 // the consecutive rounds that have reached no cell
 	for len(pending) > 0 && !r.decided() {
+		r.logProgress("%d of %d faults", r.started-len(pending), r.started+later)
 		first := pending[0]
 		if r.isNeverHeld(first) {
 			r.unreached, pending = append(r.unreached, unreached{first, missNotHeld}), pending[1:]
@@ -101,7 +105,7 @@ func (r *runner) isNeverHeld(c cell) bool {
 // share a connection.
 func nextRound(pending []cell) []cell {
 	n := 1
-	if pending[0].Meanwhile == faulttable.Takeover {
+	if pending[0].HasTakeover() {
 		for n < min(len(pending), roundCellsMax) && pending[n].Fate == pending[0].Fate {
 			n++
 		}
@@ -129,7 +133,7 @@ func (r *runner) runRound(cells []cell) []*trial {
 			r.deliver(t, lockTime)
 		}
 	}
-	if cells[0].Meanwhile == faulttable.Takeover {
+	if cells[0].HasTakeover() {
 		r.playTakeover(owner, held)
 	} else {
 		r.playAtOwner(held[0])
@@ -146,18 +150,32 @@ func (r *runner) runRound(cells []cell) []*trial {
 	return trials
 }
 
-// noteUnreached names each unreached cell, in one line for each row and reason.
+// noteUnreached names each unreached cell, in one line for each reason.
 func (r *runner) noteUnreached() {
 	for _, first := range r.unreached {
-		var places []string
+		var rows []string
 		for _, u := range r.unreached {
-			if u.Row == first.Row && u.why == first.why && !slices.Contains(places, u.place()) {
-				places = append(places, u.place())
+			if u.why != first.why {
+				continue
+			}
+			if text := r.describeUnreached(u.Row, u.why); !slices.Contains(rows, text) {
+				rows = append(rows, text)
 			}
 		}
-		slices.Sort(places)
-		r.noteUntested(fmt.Sprintf("%s (statement %s), %s", first.Row, strings.Join(places, ", "), first.why))
+		r.noteUntested(fmt.Sprintf("%s, %s", strings.Join(rows, "; "), first.why))
 	}
+}
+
+// describeUnreached names a row, and its cells that were missed for one reason.
+func (r *runner) describeUnreached(row *faulttable.Row, why miss) string {
+	var places []string
+	for _, u := range r.unreached {
+		if u.Row == row && u.why == why {
+			places = append(places, u.place())
+		}
+	}
+	slices.Sort(places)
+	return fmt.Sprintf("%s (statement %s)", row, strings.Join(slices.Compact(places), ", "))
 }
 
 // countReached says how many of the reached trials have each of the texts that describe returns.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/jepsen-lite/internal/appcheck"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -115,7 +116,7 @@ func (a *attempt) writeAsOwner(k *key, owner *instance) {
 	if a.ownerOf(k) != owner {
 		a.fail(errKeyLeft)
 	}
-	a.note(k, "%s owns the key", owner.name)
+	a.note(k, "%s%s", owner.name, appcheck.StepOwns)
 }
 
 // keyOf returns a new key that an instance owns and has written.
@@ -167,7 +168,7 @@ func (a *attempt) move(k *key, to *instance) {
 		a.requestMove(k, to)
 		return a.ownerOf(k) == to
 	})
-	a.note(k, "the key moves to %s", to.name)
+	a.note(k, "%s%s", appcheck.StepMoves, to.name)
 }
 
 // awaitInstances ends all faults, restarts the instances that have exited, and waits for all of them.

@@ -45,25 +45,46 @@ func usualTrace(traces []trace) (usual trace) {
 	return usual
 }
 
-// traceOf returns the statements that an instance sends for some steps.
-func (a *attempt) traceOf(k *key, sender *instance, steps func()) trace {
-	begin := k.watch.Mark()
+// samples has the traces of one step, for several keys.
+type samples struct {
+	clean []trace
+	// failed has those with a request that has failed. Its retry and a reload would look like part of the step.
+	failed []trace
+}
+
+// usual takes the failed samples only if there are no others, as for a service that always rejects a
+// request during its load.
+func (s *samples) usual() trace {
+	if len(s.clean) == 0 {
+		return usualTrace(s.failed)
+	}
+	return usualTrace(s.clean)
+}
+
+// sample adds the statements that an instance sends for some steps.
+func (a *attempt) sample(s *samples, k *key, sender *instance, steps func()) {
+	begin, failures := k.watch.Mark(), len(k.failures())
 	k.watch.Follow()
 	steps()
 	// After the response, a statement without the key is more likely to come from the background.
 	k.watch.Unfollow()
 	a.awaitQuiet(k)
-	return k.watch.Trace(sender.itself, begin)
+	t := k.watch.Trace(sender.itself, begin)
+	if len(k.failures()) > failures {
+		s.failed = append(s.failed, t)
+	} else {
+		s.clean = append(s.clean, t)
+	}
 }
 
 // surveyWrite returns the statements of a write to a loaded key, or nil if none is visible.
 func (a *attempt) surveyWrite() trace {
-	var traces []trace
+	var writes samples
 	stored := false
 	for range a.cluster.instances {
 		owner, k := a.ownedKey()
 		for range 2 {
-			traces = append(traces, a.traceOf(k, owner, func() { a.write(k, owner) }))
+			a.sample(&writes, k, owner, func() { a.write(k, owner) })
 		}
 		// If the database never sees a key, then it stores something else, such as sessions.
 		stored = stored || k.isShort() || k.isNumber() || trace(k.watch.Trace(anyInstance, 0)).named() > 0
@@ -71,7 +92,7 @@ func (a *attempt) surveyWrite() trace {
 	if !stored {
 		return nil
 	}
-	return usualTrace(traces)
+	return writes.usual()
 }
 
 // ownerTrace has a new owner's statements: those of its load, and then those of its first write.
@@ -111,36 +132,49 @@ func (a *attempt) survey() *life {
 	if a.life != nil {
 		return a.life
 	}
-	var creations, firstReads, reads, deactivations, activations, takeovers []trace
+	var creations, firstReads, reads, takeovers, returns samples
+	var deactivations, activations []trace
+	earlierKeys := len(a.keys)
 	for range a.cluster.instances {
 		var k *key
 		owner := a.nextOwner()
+		sampleRead := func(s *samples, k *key) {
+			a.sample(s, k, owner, func() { a.send(a.workload.read, k, owner) })
+		}
 		a.placeOnlyAt(owner, func() {
 			k = a.newKey()
-			creations = append(creations, a.traceOf(k, owner, func() { a.writeAsOwner(k, owner) }))
+			a.sample(&creations, k, owner, func() { a.writeAsOwner(k, owner) })
 			if a.workload.hasRead() {
-				unwritten := a.newKey()
-				firstReads = append(firstReads, a.traceOf(unwritten, owner, func() { a.send(a.workload.read, unwritten, owner) }))
+				sampleRead(&firstReads, a.newKey())
 			}
 		})
 		if a.workload.hasRead() {
-			reads = append(reads, a.traceOf(k, owner, func() { a.send(a.workload.read, k, owner) }))
+			sampleRead(&reads, k)
 		}
 		begin := k.watch.Mark()
-		takeovers = append(takeovers, a.traceOf(k, owner.next, func() {
+		a.sample(&takeovers, k, owner.next, func() {
 			a.move(k, owner.next)
 			deactivations = append(deactivations, k.watch.Trace(owner.itself, begin))
 			activations = append(activations, k.watch.Trace(owner.next.itself, begin))
 			a.write(k, owner.next)
-		}))
+		})
+		if a.workload.hasRead() {
+			a.move(k, owner)
+			sampleRead(&returns, k)
+		}
 	}
+	a.logFailures(a.keys[earlierKeys:])
+
 	firstLoadMax := math.MaxInt
-	if first := usualTrace(firstReads); len(first) > 0 {
-		firstLoadMax = len(first) - len(usualTrace(reads))
+	if first := firstReads.usual(); len(first) > 0 {
+		firstLoadMax = len(first) - len(reads.usual())
 	}
-	l := newLife(usualTrace(creations), usualTrace(takeovers), a.writeTrace, firstLoadMax)
-	l.traces[faulttable.Read], l.traces[faulttable.Deactivation] = usualTrace(reads), usualTrace(deactivations)
+	l := newLife(creations.usual(), takeovers.usual(), a.writeTrace, firstLoadMax)
+	l.traces[faulttable.Read], l.traces[faulttable.Deactivation] = reads.usual(), usualTrace(deactivations)
 	l.loadsInRequest = len(usualTrace(activations)) == 0
+	if returned := splitLoad(returns.usual(), reads.usual()); l.loadsInRequest {
+		l.traces[faulttable.ReadLoad] = returned.all[:returned.load]
+	}
 	if !a.failed() {
 		a.life = l
 	}

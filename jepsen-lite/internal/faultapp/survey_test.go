@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/internal/faulttable"
+	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
 )
 
@@ -117,11 +118,23 @@ func TestWords_HaveTheFormsThatDriversSend(t *testing.T) {
 	}
 }
 
-func TestExplainPartialRead(t *testing.T) {
-	if got := explainPartialRead([]int{21}); !strings.Contains(got, "overwrites") {
-		t.Errorf("only the newest value: got %q, want a hint about overwriting", got)
+func TestSample_IgnoresAStepWithAFailedRequest(t *testing.T) {
+	a := &attempt{ctx: t.Context()}
+	k := &key{watch: new(holdproxy.Database).Watch("key")}
+	var s samples
+	a.sample(&s, k, &instance{}, func() { k.failed = append(k.failed, history.Request{Status: 503}) })
+	a.sample(&s, k, &instance{}, func() {})
+	if len(s.failed) != 1 || len(s.clean) != 1 {
+		t.Errorf("got %d failed and %d clean samples, want one of each", len(s.failed), len(s.clean))
 	}
-	if got := explainPartialRead([]int{20, 21}); !strings.Contains(got, "page size") {
-		t.Errorf("the newest values: got %q, want a hint about pages", got)
+
+	retried, plain := parseTrace("kkk"), parseTrace("k")
+	s = samples{failed: []trace{retried, retried}}
+	if got := s.usual(); !slices.Equal(got, retried) {
+		t.Errorf("only failed samples: got %v, want %v", got, retried)
+	}
+	s.clean = []trace{plain}
+	if got := s.usual(); !slices.Equal(got, plain) {
+		t.Errorf("got %v, want %v", got, plain)
 	}
 }

@@ -3,6 +3,7 @@ package faultapp
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -26,29 +27,34 @@ type arrival string
 
 const (
 	afterWrites  arrival = "after the new owner's writes"
+	afterRead    arrival = "after its read"
 	duringLoad   arrival = "during its load"
 	duringWrite  arrival = "during its first write" // of a service without a load
 	whileWaiting arrival = "while it waited for a lock"
 )
 
-// runTakeovers runs the rows of the experiment after the new owner's writes, and then at each gate.
+// runTakeovers runs the rows of the experiment after the new owner's requests, and then at each gate.
 func (r *runner) runTakeovers() {
 	r.isolation.blockedAt = map[cell]int{}
 	cells := r.cellsOf(faulttable.Of(r.name)...)
-	r.run(cells)
-	r.requireOvertakenWrite(cells)
-
 	var gated []cell
 	for _, c := range cells {
-		blockedAt, locks := r.isolation.blockedAt[c]
-		for _, c.gate = range r.gatesOf(c.Phase) {
-			// A new owner that waits for the held transaction's lock cannot reach a later gate.
-			if c.Fate == faulttable.Late && (!locks || c.gate.after < blockedAt) {
-				gated = append(gated, c)
-			}
+		for _, c.gate = range r.gatesOf(c.Row) {
+			gated = append(gated, c)
 		}
 	}
-	r.run(gated)
+	r.run(cells, len(gated))
+	r.requireOvertakenWrite(cells)
+
+	// A new owner that waits for the held transaction's lock cannot reach a later gate.
+	reachable := slices.DeleteFunc(slices.Clone(gated), func(c cell) bool {
+		after := c.gate.after
+		c.gate = noGate
+		blockedAt, locks := r.isolation.blockedAt[c]
+		return locks && after >= blockedAt
+	})
+	r.started += len(gated) - len(reachable)
+	r.run(reachable, 0)
 }
 
 // requireOvertakenWrite fails the attempt unless a late write has arrived after the new owner's writes.
@@ -112,14 +118,14 @@ func closeGate(t *trial) (gate *holdproxy.Trap, inTime bool) {
 // overtake lets the new owner run up to the gate, and then plays the fate of the old owner's statement.
 func (r *runner) overtake(t *trial, gate *holdproxy.Trap) {
 	k, old := t.key, t.owner
-	writes := r.startTwoWrites(k, old.next)
+	served, afterwards := r.startNewOwner(t)
 	blocked := func() bool { return k.watch.Blocked(old.others, lockTime) }
-	r.poll(2*reactionTime, func() bool { return writes.acknowledged() || gate.Caught() || blocked() })
+	r.poll(2*reactionTime, func() bool { return served() || gate.Caught() || blocked() })
 
 	wait := lockTime
 	switch sent := len(k.watch.Trace(old.others, t.heldAt)); {
-	case writes.acknowledged():
-		t.arrival, wait = afterWrites, reactionTime
+	case served():
+		t.arrival, wait = afterwards, reactionTime
 	case gate.Caught():
 		t.arrival = duringWrite
 		if r.survey().takeover.load > 0 {
@@ -147,10 +153,29 @@ func (r *runner) overtake(t *trial, gate *holdproxy.Trap) {
 	default:
 		r.deliver(t, wait)
 		// A statement that waits for a lock, or has one, takes effect in order with the load.
-		t.racing = t.missed == "" && t.arrival != whileWaiting && t.Answered() && r.isInWrite(t.cell)
+		t.racing = t.missed == "" && t.arrival != whileWaiting && t.Answered() && r.isInWrite(t.Phase)
 	}
 	gate.Release()
-	r.poll(lockTime, func() bool { return writes.acknowledged() || blocked() })
+	r.poll(lockTime, func() bool { return served() || blocked() })
+}
+
+// startNewOwner sends the new owner's requests. It returns a function that reports whether they are
+// over, and the name of that moment.
+func (r *runner) startNewOwner(t *trial) (served func() bool, afterwards arrival) {
+	k, via := t.key, t.owner.next
+	if t.Meanwhile == faulttable.Takeover {
+		return r.startTwoWrites(k, via).acknowledged, afterWrites
+	}
+	var done atomic.Bool
+	r.background(func() {
+		if t.createsKey() {
+			r.attemptRequest(r.workload.read, k, via) // a key that does not exist may have any response
+			done.Store(true)
+		} else {
+			done.Store(r.retry(r.workload.read, k, via) == nil)
+		}
+	})
+	return done.Load, afterRead
 }
 
 // describeTakeovers says what the takeovers have put at risk.

@@ -106,6 +106,7 @@ type connection struct {
 	serverClosed   chan struct{}
 	muted          atomic.Bool // the client gets no more responses
 	inTransaction  atomic.Bool // by PostgreSQL's last response
+	responding     sync.Mutex  // locked while a trap holds the responses
 
 	// Only the goroutine that reads from the client uses these.
 	chunks    int
@@ -151,6 +152,8 @@ func (c *connection) forwardResponses() {
 		}
 		c.unanswered = nil
 		c.mu.Unlock()
+		c.responding.Lock()
+		defer c.responding.Unlock()
 		if !c.muted.Load() {
 			_, _ = c.client.Write(data) // the client may have died
 		}

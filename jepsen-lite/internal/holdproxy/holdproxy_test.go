@@ -80,3 +80,19 @@ func TestTrap_MuteLosesOnlyTheResponse(t *testing.T) {
 		t.Errorf("the sender read %q, want only the end of the connection", got)
 	}
 }
+
+func TestTrap_HoldResponsesDelaysOnlyTheResponse(t *testing.T) {
+	client, server, trap := holdSecond(t)
+	release := trap.HoldResponses()
+	trap.Release()
+	wantRead(t, server, "set value")
+	must(io.WriteString(server, "ok"))
+	proctest.Await(t, "the response is not noticed", trap.Answered)
+	_ = client.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
+	if n, _ := client.Read(make([]byte, 2)); n > 0 {
+		t.Errorf("the sender read %d bytes, want none before the release", n)
+	}
+	release()
+	_ = client.SetReadDeadline(time.Now().Add(proctest.Timeout))
+	wantRead(t, client, "ok")
+}

@@ -46,6 +46,14 @@ func (t *Trap) Mute() {
 	}
 }
 
+// HoldResponses delays all further responses on the statement's connection, until release is called.
+// The statement must have been caught.
+func (t *Trap) HoldResponses() (release func()) {
+	c := t.held.Load().conn
+	c.responding.Lock()
+	return c.responding.Unlock
+}
+
 // Answered reports whether the database has responded since the statement was sent.
 func (t *Trap) Answered() bool { return t.Caught() && isClosed(t.held.Load().answered) }
 

@@ -22,18 +22,20 @@ func TestCommand(t *testing.T) {
 	t.Parallel()
 	d := startDatabases(t)
 	for name, test := range map[string]func(*rig){
-		"a failure teaches":   testFailure,
-		"saving on SIGTERM":   testSavingOnSIGTERM,
-		"TLS to the database": testTLS,
-		"a bypassed proxy":    testBypass,
-		"SIGINT":              func(r *rig) { testSignal(r, syscall.SIGINT) },
-		"SIGKILL":             func(r *rig) { testSignal(r, syscall.SIGKILL) },
-		"no such program":     wantRejected(command("./missing", "{listen}"), "cannot start app-1", "no such file"),
-		"an early exit":       wantRejected(command("sh", "-c", "echo no config; exit 3", "{listen}"), "exit status 3", "no config"),
-		"a wrong write":       wantRejected(flags("--write", "POST /note/{key} {value}"), "--write fails", "check the path"),
-		"a wrong read":        wantRejected(flags("--read", "GET /note/{key}"), "--read does not show the writes", "status 404"),
-		"a wrong token":       wantRejected(flags("--header", "Authorization: Bearer "+token), "status 401", "credentials", "app-1"),
-		"a failed prepare":    wantRejected(flags("--prepare", "echo no login >&2; false"), "--prepare", "no login"),
+		"a failure teaches":          testFailure,
+		"saving on SIGTERM":          testSavingOnSIGTERM,
+		"two workers":                wantAdvice("two-workers", "several worker processes"),
+		"a value that is not stored": wantAdvice("save-at-shutdown", "or has not stored it"),
+		"TLS to the database":        testTLS,
+		"a bypassed proxy":           testBypass,
+		"SIGINT":                     func(r *rig) { testSignal(r, syscall.SIGINT) },
+		"SIGKILL":                    func(r *rig) { testSignal(r, syscall.SIGKILL) },
+		"no such program":            wantRejected(command("./missing", "{listen}"), "cannot start app-1", "no such file"),
+		"an early exit":              wantRejected(command("sh", "-c", "echo no config; exit 3", "{listen}"), "exit status 3", "no config"),
+		"a wrong write":              wantRejected(flags("--write", "POST /note/{key} {value}"), "--write fails", "check the path"),
+		"a wrong read":               wantRejected(flags("--read", "GET /note/{key}"), "--read does not show the writes", "status 404"),
+		"a wrong token":              wantRejected(flags("--header", "Authorization: Bearer "+token), "status 401", "credentials", "app-1"),
+		"a failed prepare":           wantRejected(flags("--prepare", "echo no login >&2; false"), "--prepare", "no login"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -102,6 +104,18 @@ func testFailure(r *rig) {
 	again.Cmd.Env = append(again.Cmd.Env, "PATH="+filepath.Dir(r.Binary))
 	if status := r.wait(again.Start()); status != 8 {
 		r.T.Errorf("%s: exit status %d, want 8", line, status)
+	}
+}
+
+// wantAdvice runs the first experiment on a bug that has nothing to do with its faults.
+func wantAdvice(bug, advice string) func(*rig) {
+	return func(r *rig) {
+		p := r.command(withFlags(tally(r, bug), "--faults", "concurrent")...).Start()
+		// The control may already notice the bug.
+		if status := r.wait(p); status != 8 && status != 2 {
+			r.T.Errorf("exit status %d, want a failure", status)
+		}
+		r.wantText(regexp.MustCompile(`(?m)^(usual cause|error): .*`).FindString(p.Log()), advice)
 	}
 }
 

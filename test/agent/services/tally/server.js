@@ -2,13 +2,16 @@
 //
 //   node server.js PORT REDIS_URL [BUG]
 //
-//   stale-cache       it keeps its copy when the epoch changes
-//   save-at-shutdown  it stores the counters only on SIGTERM
-//   no-queue          two requests for one key can interleave
-//   no-fence          it stores a count without any check
-//   no-order          it checks the epoch, but ioredis resends a command whose first copy can arrive late
-//   increment         it numbers its calls as order.lua does, and increments, so a resent call counts twice
+//   stale-cache         it keeps its copy when the epoch changes
+//   save-at-shutdown    it stores the counters only on SIGTERM
+//   no-queue            two requests for one key can interleave
+//   no-fence            it stores a count without any check
+//   no-order            it checks the epoch, but ioredis resends a command whose first copy can arrive late
+//   increment           it numbers its calls as order.lua does, and increments, so a resent call counts twice
+//   read-skips-new-key  a read does not claim a key that has no row, but keeps its empty copy
+//   two-workers         two processes share the port, and each has its own copies
 
+import cluster from "node:cluster";
 import { createServer } from "node:http";
 import { Redis } from "ioredis";
 
@@ -20,6 +23,7 @@ const FENCE = `
   if ARGV[1] < (redis.call('HGET', KEYS[1], 'epoch') or '') then return redis.error_reply('STALE') end
   redis.call('HSET', KEYS[1], 'epoch', ARGV[1])
   local count = tonumber(redis.call('HGET', KEYS[1], 'count') or 0)`;
+const SKIP_NEW_KEY = "if redis.call('EXISTS', KEYS[1]) == 0 then return 0 end";
 const SET = "redis.call('HSET', KEYS[1], 'count', ARGV[2])";
 
 /** @type {Map<string, {epoch: string, count: number}>} */
@@ -40,7 +44,8 @@ function save(key, epoch, count) {
 async function serve(key, epoch, increment) {
   let counter = counters.get(key);
   if (!counter || (counter.epoch !== epoch && bug !== "stale-cache")) {
-    counter = { epoch, count: Number(await redis.eval(`${FENCE} return count`, 1, key, epoch)) };
+    const skip = bug === "read-skips-new-key" && !increment ? SKIP_NEW_KEY : "";
+    counter = { epoch, count: Number(await redis.eval(`${skip} ${FENCE} return count`, 1, key, epoch)) };
     counters.set(key, counter);
   }
   if (!increment) return counter.count;
@@ -50,7 +55,7 @@ async function serve(key, epoch, increment) {
   return count;
 }
 
-createServer((request, response) => {
+const server = createServer((request, response) => {
   const key = request.headers["berth-identity"];
   if (typeof key !== "string") return void response.writeHead(404).end();
   const epoch = String(request.headers["berth-epoch"]).padStart(20, "0");
@@ -62,7 +67,14 @@ createServer((request, response) => {
       response.writeHead(500).end(error.message);
     });
   if (bug !== "no-queue") queues.set(key, turn);
-}).listen(Number(port), "127.0.0.1");
+});
+
+if (bug === "two-workers" && cluster.isPrimary) {
+  cluster.fork();
+  cluster.fork();
+} else {
+  server.listen(Number(port), "127.0.0.1");
+}
 
 process.on("SIGTERM", async () => {
   if (bug === "save-at-shutdown") await Promise.allSettled([...counters].map(([key, c]) => save(key, c.epoch, c.count)));

@@ -61,7 +61,14 @@ func (e *entry) read(a *lookupclient.Activation) (items string, err error) {
 	if *bug == "stale-reads" && e.cached != nil {
 		return *e.cached, nil
 	}
+	old := e.copy
+	if *bug == "read-unlocked" && (old == nil || old.Epoch != int64(a.Epoch)) {
+		return e.readUnlocked(a)
+	}
 	if err := e.ensureLoaded(a); err != nil {
+		if *bug == "old-copy-after-error" && old != nil && !errors.Is(err, errStale) {
+			return old.Items, nil
+		}
 		return "", err
 	}
 	if *bug == "read-saves" {
@@ -71,6 +78,18 @@ func (e *entry) read(a *lookupclient.Activation) (items string, err error) {
 	}
 	e.cached = new(e.copy.Items)
 	return e.copy.Items, nil
+}
+
+// readUnlocked releases the lock while it loads.
+func (e *entry) readUnlocked(a *lookupclient.Activation) (items string, err error) {
+	e.mu.Unlock()
+	loaded, err := e.load(a.Context(), int64(a.Epoch))
+	e.mu.Lock()
+	if err != nil || loaded.Epoch > int64(a.Epoch) {
+		return "", cmp.Or(err, errStale)
+	}
+	e.copy = &loaded
+	return loaded.Items, nil
 }
 
 // add returns when the write may be acknowledged. With some bugs, it is still in progress then.
@@ -106,7 +125,7 @@ func (e *entry) write(a *lookupclient.Activation, item string, acknowledge func(
 // change adds an item to the loaded copy, and stores it.
 func (e *entry) change(a *lookupclient.Activation, item string, acknowledge func()) (err error) {
 	previous := *e.copy
-	next := row{Epoch: previous.Epoch, Items: extend(previous.Items, item)}
+	next := row{Epoch: previous.Epoch, Items: extend(previous.Items, item), version: previous.version + 1}
 	switch *bug {
 	case "save-at-shutdown":
 	case "no-queue":
@@ -116,7 +135,8 @@ func (e *entry) change(a *lookupclient.Activation, item string, acknowledge func
 	default:
 		err = e.save(a.Context(), previous, next, acknowledge)
 	}
-	if *bug == "retry-unchecked" && err != nil && !errors.Is(err, errStale) {
+	retries := *bug == "retry-unchecked" || (*bug == "first-retry-unchecked" && previous.Items == "")
+	if retries && err != nil && !errors.Is(err, errStale) {
 		err = e.overwrite(a.Context(), next, guard{})
 	}
 	if err == nil || (*bug == "create-error-ignored" && previous.Items == "") {

@@ -20,23 +20,28 @@
 //
 // Each of these mistakes needs one fault, and a shape with PostgreSQL and without an ORM:
 //
-//	waiter-skips-load     a write that has waited for the lock assumes that the key is still loaded
-//	stop-only             it stops the activation after a failed write, but the waiting writes still run
-//	conflict-ignored      it keeps its copy after an error, and takes a version conflict for a resent write
-//	resend-assumed        it loads again after an error, but takes a conflict under its own epoch for a resent write
-//	first-resend-assumed  the same, but only in a key's first write
-//	repeat-change         after an error, it loads again and repeats the change
-//	repeat-first-change   the same, but only in a key's first write
-//	retry-unchecked       after a broken connection, it repeats the UPDATE without its checks
-//	create-error-ignored  it ignores the error of a key's first write
-//	first-write-unfenced  a key's first write does not check the epoch
-//	new-key-unclaimed     only the first write creates the row, so a load may store no epoch
-//	exists-assumed        the same, and it assumes that the row exists once it has tried to create it
-//	strict-claim          a second claim with the same epoch returns no row, which it takes for a new key
-//	load-saves            a load saves the row that it has read
-//	create-overwrites     a load that finds no row creates one, and overwrites any other
-//	read-saves            a read saves the copy without a check
-//	hook-unfenced         a deactivation saves the copy without a check
+//	waiter-skips-load      a write that has waited for the lock assumes that the key is still loaded
+//	stop-only              it stops the activation after a failed write, but the waiting writes still run
+//	conflict-ignored       it keeps its copy after an error, and takes a version conflict for a resent write
+//	resend-assumed         it loads again after an error, but takes a conflict under its own epoch for a resent write
+//	first-resend-assumed   the same, but only in a key's first write
+//	repeat-change          after an error, it loads again and repeats the change
+//	repeat-first-change    the same, but only in a key's first write
+//	retry-unchecked        after a broken connection, it repeats the UPDATE without its checks
+//	first-retry-unchecked  the same, but only in a key's first write
+//	claim-resets-version   a claim sets the row's version to zero
+//	read-unlocked          a read loads without the lock
+//	old-copy-after-error   a read whose load fails shows the copy of an earlier epoch
+//	later-write-unfenced   only a key's first write checks the epoch
+//	create-error-ignored   it ignores the error of a key's first write
+//	first-write-unfenced   a key's first write does not check the epoch
+//	new-key-unclaimed      only the first write creates the row, so a load may store no epoch
+//	exists-assumed         the same, and it assumes that the row exists once it has tried to create it
+//	strict-claim           a second claim with the same epoch returns no row, which it takes for a new key
+//	load-saves             a load saves the row that it has read
+//	create-overwrites      a load that finds no row creates one, and overwrites any other
+//	read-saves             a read saves the copy without a check
+//	hook-unfenced          a deactivation saves the copy without a check
 package main
 
 import (

@@ -78,6 +78,9 @@ func (s *sqlSession) claim(key string, epoch int64) error {
 		upsert = "ON DUPLICATE KEY UPDATE"
 	}
 	query := "INSERT INTO lists (name, epoch, items) VALUES (?, ?, '') " + upsert + " epoch = GREATEST(lists.epoch, ?)"
+	if *bug == "claim-resets-version" {
+		query += ", version = 0"
+	}
 	_, err := s.exec(query, s.parameter(key), epoch, epoch)
 	return err
 }
@@ -107,6 +110,10 @@ func (s *sqlSession) upsert(key string, next row, g guard) (changed bool, err er
 func (s *sqlSession) update(key string, next row, g guard) (changed bool, err error) {
 	query := "UPDATE lists SET items = ?, epoch = ? WHERE name = ?"
 	args := []any{next.Items, next.Epoch, s.parameter(key)}
+	if g.version != nil {
+		query = "UPDATE lists SET items = ?, epoch = ?, version = version + 1 WHERE name = ? AND version = ?"
+		args = append(args, *g.version)
+	}
 	if g.fenced {
 		query += " AND epoch <= ?"
 		args = append(args, next.Epoch)

@@ -70,6 +70,10 @@ func (e *entry) save(ctx context.Context, previous, next row, acknowledge func()
 		g = guard{}
 	case "first-write-unfenced":
 		g.fenced = !isFirst
+	case "later-write-unfenced":
+		g.fenced = isFirst
+	case "claim-resets-version":
+		g = guard{fenced: true, version: &previous.version}
 	case "check-then-write":
 		if stored, err := s.find(e.key); err != nil || stored.Epoch > next.Epoch {
 			return cmp.Or(err, errStale)

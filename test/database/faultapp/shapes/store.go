@@ -51,12 +51,15 @@ type row struct {
 	Name  string
 	Epoch int64
 	Items string
+
+	version int64 // the writes since the load; an ORM ignores it
 }
 
 // guard has the conditions of an update.
 type guard struct {
 	fenced   bool    // the row has no larger epoch
 	previous *string // the row has these items, unless it is nil
+	version  *int64  // the row has this version, unless it is nil; the update then increments it
 }
 
 // session runs the statements of one load or write.
@@ -92,7 +95,7 @@ func openStore() (s *store, err error) {
 		keyType = "bigint"
 	}
 	for _, table := range []string{
-		"lists (id serial PRIMARY KEY, name " + keyType + " UNIQUE, epoch bigint, items text)",
+		"lists (id serial PRIMARY KEY, name " + keyType + " UNIQUE, epoch bigint, items text, version bigint DEFAULT 0)",
 		"audit (name text)",
 		"jobs (due bigint)",
 	} {
