@@ -171,7 +171,7 @@ func (a *attempt) survey() *life {
 	}
 	l := newLife(creations.usual(), takeovers.usual(), a.writeTrace, firstLoadMax)
 	l.traces[faulttable.Read], l.traces[faulttable.Deactivation] = reads.usual(), usualTrace(deactivations)
-	l.loadsInRequest = len(usualTrace(activations)) == 0
+	l.loadsInRequest = !startsLoad(usualTrace(activations), l.traces[faulttable.Load])
 	if returned := splitLoad(returns.usual(), reads.usual()); l.loadsInRequest {
 		l.traces[faulttable.ReadLoad] = returned.all[:returned.load]
 	}
@@ -179,6 +179,15 @@ func (a *attempt) survey() *life {
 		a.life = l
 	}
 	return l
+}
+
+// startsLoad reports whether the statements that a new owner sends before its first request load the key.
+// A slow move may also collect queries from the background, but those do not name the key.
+func startsLoad(activation, load trace) bool {
+	if load.named() > 0 {
+		return activation.named() > 0
+	}
+	return len(activation) > 0
 }
 
 // newLife splits the traces into phases. A first write may have more statements than a later one, such as

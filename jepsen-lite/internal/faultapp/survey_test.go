@@ -138,3 +138,19 @@ func TestSample_IgnoresAStepWithAFailedRequest(t *testing.T) {
 		t.Errorf("got %v, want %v", got, plain)
 	}
 }
+
+func TestStartsLoad(t *testing.T) {
+	for _, x := range []struct {
+		activation, load string
+		want             bool
+	}{
+		{"", "k", false},
+		{"k", "k", true},
+		{".", ".kk", false}, // a query from the background
+		{".", ".", true},    // a load without the key
+	} {
+		if got := startsLoad(parseTrace(x.activation), parseTrace(x.load)); got != x.want {
+			t.Errorf("startsLoad(%q, %q) = %t, want %t", x.activation, x.load, got, x.want)
+		}
+	}
+}
