@@ -1,0 +1,61 @@
+// Keeps the recently used rows in memory. Dropping one is always safe: its next call loads it again.
+
+/** @import { Owner } from "./owner.js" */
+/** @import { Copy } from "./table.js" */
+
+const BYTES_MAX = 32 << 20;
+const ENTRY_BYTES = 300; // for the objects around the two strings
+
+/**
+ * Copies has two generations. When the young one is full, it replaces the old one.
+ * That approximates "least recently used" without a list.
+ */
+export class Copies {
+  /** @type {Map<string, Copy>} */
+  #young = new Map();
+  /** @type {Map<string, Copy>} */
+  #old = new Map();
+  #youngBytes = 0;
+
+  /**
+   * Removes a key's copy, and returns it if it has the owner's epoch.
+   * Under any other epoch, another process may have changed the row.
+   *
+   * @param {Owner} owner
+   */
+  take({ identity, epoch }) {
+    const young = this.#young.get(identity);
+    const copy = young ?? this.#old.get(identity);
+    if (young) this.#youngBytes -= sizeOf(identity, young);
+    this.#young.delete(identity);
+    this.#old.delete(identity);
+    return copy?.epoch === epoch ? copy : undefined;
+  }
+
+  /**
+   * Adds the copy of a key that has none.
+   *
+   * @param {Owner} owner
+   * @param {Copy} copy
+   */
+  put({ identity }, copy) {
+    const bytes = sizeOf(identity, copy);
+    if (this.#youngBytes + bytes > BYTES_MAX / 2) {
+      this.#old = this.#young;
+      this.#young = new Map();
+      this.#youngBytes = 0;
+    }
+    this.#young.set(identity, copy);
+    this.#youngBytes += bytes;
+  }
+}
+
+/**
+ * A string takes up to two bytes for each unit of its length.
+ *
+ * @param {string} identity
+ * @param {Copy} copy
+ */
+function sizeOf(identity, copy) {
+  return ENTRY_BYTES + 2 * (identity.length + (copy.text?.length ?? 0));
+}

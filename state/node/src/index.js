@@ -1,0 +1,14 @@
+// berth-state keeps one JSON value for each key of a service behind berth agent.
+//
+// It follows the five "Rules for your own store" in berth's docs/fencing.md:
+//
+//   1. One lock for each key                          keys.js
+//   2. Claim and load under each new epoch            table.js
+//   3. Check the epoch and the version in each write  table.js
+//   4. Acknowledge a write only after its commit      keys.js, database.js
+//   5. After any other outcome, drop the copy         keys.js
+//
+// change.js and value.js reject the mistakes that would store less than the caller meant.
+// index.d.ts documents the API.
+export { StateError } from "./error.js";
+export { State } from "./state.js";

@@ -1,0 +1,90 @@
+// The statements and connections of MySQL and MariaDB, through mysql2.
+
+/** @import { Argument, Connection, Driver } from "./database.js" */
+
+/**
+ * The parts of mysql2 that this file uses.
+ *
+ * @typedef {object} MysqlPool
+ * @property {() => Promise<Client>} getConnection
+ * @property {() => MysqlPool} [promise] only in a pool that takes callbacks
+ *
+ * @typedef {object} Client
+ * @property {(query: object, values: unknown[]) => Promise<[Rows | Header]>} query
+ * @property {() => void} release
+ * @property {() => void} destroy
+ *
+ * @typedef {(Buffer | string | null)[][]} Rows
+ * @typedef {{ affectedRows: number, serverStatus: number }} Header
+ */
+
+const SERVER_STATUS_IN_TRANS = 1;
+
+/**
+ * @param {any} pool
+ * @returns {pool is MysqlPool}
+ */
+export function isMysqlPool(pool) {
+  // The packages mysql and mariadb have getConnection too, but neither of the other two.
+  const isOfMysql2 = typeof pool?.promise === "function" || typeof pool?.pool?.promise === "function";
+  return isOfMysql2 && typeof pool.getConnection === "function";
+}
+
+/**
+ * @param {MysqlPool} pool
+ * @param {string} table
+ * @returns {Driver}
+ */
+export function mysqlDriver(pool, table) {
+  const promisePool = pool.promise?.() ?? pool;
+  const quoted = `\`${table}\``;
+  return {
+    // The columns are binary, because text types ignore case and replace what their character set lacks.
+    // Without a CAST, the server may compare a BIGINT with a string as two floats.
+    statements: {
+      create: `CREATE TABLE IF NOT EXISTS ${quoted}
+        (identity VARBINARY(577) PRIMARY KEY, epoch BIGINT NOT NULL, version BIGINT NOT NULL, value MEDIUMBLOB)
+        ENGINE = InnoDB`,
+      claim: `INSERT INTO ${quoted} (identity, epoch, version) VALUES (?, CAST(? AS SIGNED), 0)
+        ON DUPLICATE KEY UPDATE epoch = GREATEST(epoch, VALUES(epoch))`,
+      load: `SELECT CAST(epoch AS CHAR), CAST(version AS CHAR), value FROM ${quoted} WHERE identity = ?`,
+      // The server may count only rows that have changed. The new version makes that every row that matches.
+      write: `UPDATE ${quoted} SET value = ?, version = version + 1
+        WHERE identity = ? AND epoch = CAST(? AS SIGNED) AND version = CAST(? AS SIGNED)`,
+    },
+    missingTableCode: "ER_NO_SUCH_TABLE",
+    connect: async () => connectionOf(await promisePool.getConnection()),
+  };
+}
+
+/**
+ * @param {Client} client
+ * @returns {Connection}
+ */
+function connectionOf(client) {
+  return {
+    async run(sql, args) {
+      const [result] = await client.query({ sql, rowsAsArray: true, nestTables: false }, args.map(toParameter));
+      if (Array.isArray(result)) {
+        // A read reports no status. It follows a claim, which does.
+        const row = result[0]?.map((column) => column?.toString() ?? null);
+        return { row, count: 0, isInTransaction: false };
+      }
+      const isInTransaction = (result.serverStatus & SERVER_STATUS_IN_TRANS) !== 0;
+      return { row: undefined, count: result.affectedRows, isInTransaction };
+    },
+    release: () => client.release(),
+    close: () => client.destroy(),
+  };
+}
+
+/**
+ * mysql2 sends a Buffer in hexadecimal, which no character set or sql_mode can change.
+ *
+ * @param {Argument} argument
+ */
+function toParameter(argument) {
+  if (typeof argument === "string") return Buffer.from(argument);
+  if (typeof argument === "bigint") return argument.toString();
+  return null;
+}

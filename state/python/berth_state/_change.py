@@ -1,0 +1,69 @@
+"""Runs the caller's change, and rejects the kinds of function whose work would not be stored."""
+
+import inspect
+import json
+import threading
+from collections.abc import Callable
+from typing import Any
+
+from ._value import encode
+
+# A value as JSON, or None for the initial value.
+Text = str | None
+
+# Returns the next text, or raises to keep this one.
+Edit = Callable[[Text], Text]
+
+
+class _Thread(threading.local):
+    is_changing = False
+
+
+_thread = _Thread()
+
+
+def reject_nested_call() -> None:
+    """A call inside a change would wait for that change, or be stored even if that one is not."""
+    if _thread.is_changing:
+        raise TypeError(
+            "a change must not call a State: "
+            "use its argument, or make the call after update has returned"
+        )
+
+
+def edit_of(change: Callable[[Any], object], initial: str) -> Edit:
+    if not callable(change):
+        raise TypeError(
+            'update takes a function, not a value: write lambda value: value["items"].append(item)'
+        )
+
+    def edit(text: Text) -> Text:
+        # The change gets a new copy, so one that raises halfway leaves nothing behind.
+        value = json.loads(text or initial)
+        _thread.is_changing = True
+        try:
+            _check_result(change(value))
+        finally:
+            _thread.is_changing = False
+        return encode(value)
+
+    return edit
+
+
+def reset(_: Text) -> Text:
+    """The edit of delete. The row stays: without its epoch, an earlier owner could claim again."""
+    return None
+
+
+def _check_result(result: object) -> None:
+    if inspect.iscoroutine(result):
+        result.close()  # the error below replaces the warning that it was never awaited
+        raise TypeError(
+            "a change must not be async: await first, and then call update with a plain function"
+        )
+    # The result may be the new value, as from a reducer, or an accident, as from pop.
+    if result is not None:
+        raise TypeError(
+            "a change must modify its argument and return nothing: "
+            'write a def without return, such as def add(value): value["count"] += 1'
+        )

@@ -1,0 +1,47 @@
+"""Keeps the recently used rows in memory. Dropping one is safe: its next call loads it again."""
+
+import threading
+from collections import OrderedDict
+
+from ._limits import COPIES_BYTES_MAX
+from ._owner import Owner
+from ._table import Copy
+
+ENTRY_BYTES = 400  # for the objects around the two strings
+
+
+class Copies:
+    def __init__(self) -> None:
+        self._guard = threading.Lock()
+        self._copies: OrderedDict[str, Copy] = OrderedDict()  # least recently used first
+        self._bytes = 0
+
+    def take(self, owner: Owner) -> Copy | None:
+        """Removes a key's copy, and returns it if it has the owner's epoch.
+
+        Under any other epoch, another process may have changed the row.
+        """
+        with self._guard:
+            copy = self._copies.pop(owner.identity, None)
+            if copy is None:
+                return None
+            self._bytes -= _size_of(owner.identity, copy)
+        return copy if copy.epoch == owner.epoch else None
+
+    def put(self, owner: Owner, copy: Copy) -> None:
+        """Adds the copy of a key that has none."""
+        with self._guard:
+            self._copies[owner.identity] = copy
+            self._bytes += _size_of(owner.identity, copy)
+            while self._bytes > COPIES_BYTES_MAX:
+                identity, oldest = self._copies.popitem(last=False)
+                self._bytes -= _size_of(identity, oldest)
+
+
+def _size_of(identity: str, copy: Copy) -> int:
+    return ENTRY_BYTES + _size_of_string(identity) + _size_of_string(copy.text or "")
+
+
+def _size_of_string(text: str) -> int:
+    # Any other string may take four bytes for a character, and as many for its cached UTF-8.
+    return len(text) if text.isascii() else 8 * len(text)

@@ -1,0 +1,57 @@
+"""Reads the two headers that berth agent adds to each request for a key."""
+
+import re
+from typing import Any, NamedTuple, Protocol
+from urllib.parse import unquote
+
+BIGINT_MAX = 2**63 - 1
+
+
+class Headers(Protocol):
+    """request.headers of Flask, Django, FastAPI or aiohttp, or a dict."""
+
+    def get(self, name: str, /) -> Any: ...
+
+
+class Owner(NamedTuple):
+    """This process's right to one key."""
+
+    identity: str  # kind/key
+    epoch: int  # grows with each new owner
+
+
+def owner_of(headers: Headers, kind: str) -> Owner:
+    identity = _header(headers, "Berth-Identity")
+    epoch = _header(headers, "Berth-Epoch")
+    if not identity or not epoch:
+        raise TypeError(
+            "no Berth-Identity or Berth-Epoch: "
+            "pass request.headers of a request that has matched a --route of berth agent"
+        )
+    if not identity.startswith(f"{kind}/"):
+        raise TypeError(
+            f"the request is for {identity}, but this State is for the kind {kind}: "
+            "open it with the kind of the --route"
+        )
+    return Owner(_parse_identity(identity), _parse_epoch(epoch))
+
+
+def _header(headers: Headers, name: str) -> str | None:
+    if not hasattr(headers, "get"):
+        return None
+    value = headers.get(name) or headers.get(name.lower())
+    return value if isinstance(value, str) else None
+
+
+def _parse_identity(text: str) -> str:
+    """The header has the key percent-encoded. The table has it decoded, as sqlstate stores it."""
+    try:
+        return unquote(text, errors="strict")
+    except UnicodeDecodeError as error:
+        raise TypeError(f"invalid Berth-Identity {text}: pass the headers unchanged") from error
+
+
+def _parse_epoch(text: str) -> int:
+    if not re.fullmatch(r"[1-9][0-9]{0,18}", text) or int(text) > BIGINT_MAX:
+        raise TypeError(f"invalid Berth-Epoch {text}: must be a positive BIGINT")
+    return int(text)
