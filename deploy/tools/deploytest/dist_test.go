@@ -17,7 +17,7 @@ import (
 func TestDist_Checksums(t *testing.T) {
 	cmd := exec.Command("sha256sum", "--check", "--strict", "SHA256SUMS")
 	cmd.Dir = filepath.Join(scratch, "dist")
-	wantText(t, must(t, cmd), ".tar.gz: OK", ".deb: OK", "_oci.tar: OK", ".tgz: OK")
+	wantText(t, must(t, cmd), ".tar.gz: OK", ".deb: OK", "_oci.tar: OK", ".tgz: OK", ".whl: OK")
 }
 
 // The second build differs in its directory, time, time zone, umask and Go settings.
@@ -29,7 +29,7 @@ func TestDist_Reproducible(t *testing.T) {
 	cmd := exec.Command("sh", append([]string{"-c", `umask 077; exec "$@"`, "sh"}, distCommand(source, out).Args...)...)
 	cmd.Env = append(os.Environ(), "TZ=Asia/Tokyo", "GOFLAGS=-tags=unrelated")
 	must(t, cmd)
-	patterns := []string{"*_linux_" + runtime.GOARCH + ".tar.gz", "*_" + runtime.GOARCH + ".deb", "*.tgz"}
+	patterns := []string{"*_linux_" + runtime.GOARCH + ".tar.gz", "*_" + runtime.GOARCH + ".deb", "*.tgz", "berth-state-node-*", "*.whl"}
 	if *prebuilt == "" { // otherwise the image may have other targets too
 		patterns = append(patterns, "*_oci.tar", "SHA256SUMS")
 	}

@@ -1,6 +1,6 @@
 // Command dist builds the release files of the last commit: an archive for each target, a Debian
-// package for each Linux target, one OCI image archive for all Linux targets, the Helm chart, and their
-// checksums.
+// package for each Linux target, one OCI image archive for all Linux targets, the Helm chart, the
+// libraries for Node.js and Python, and their checksums.
 //
 // The same commit and Go version give the same bytes on any machine. dist therefore builds in a
 // fresh clone, ignores the caller's Go settings, and dates every file with the time of the commit.
@@ -20,6 +20,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
 const (
@@ -81,11 +82,10 @@ func run(repository, out, list string) error {
 	if err != nil {
 		return err
 	}
-	chart, err := helmChart(source, binaries[0].version, binaries[0].time)
+	files, err := portableFiles(source, binaries[0].version, binaries[0].time)
 	if err != nil {
-		return fmt.Errorf("package the chart: %w", err)
+		return err
 	}
-	files := []file{chart}
 	for _, b := range binaries {
 		packagers := []func(*binary) (file, error){r.archive}
 		if b.os == "linux" {
@@ -107,6 +107,23 @@ func run(repository, out, list string) error {
 		files = append(files, f)
 	}
 	return publish(out, files)
+}
+
+// portableFiles returns the release files that are the same for all targets.
+func portableFiles(source, version string, modified time.Time) ([]file, error) {
+	chart, err := helmChart(source, version, modified)
+	if err != nil {
+		return nil, fmt.Errorf("package the chart: %w", err)
+	}
+	node, err := nodeLibrary(source, version, modified)
+	if err != nil {
+		return nil, fmt.Errorf("package the library for Node.js: %w", err)
+	}
+	python, err := pythonLibrary(source, version, modified)
+	if err != nil {
+		return nil, fmt.Errorf("package the library for Python: %w", err)
+	}
+	return []file{chart, node, python}, nil
 }
 
 // publish replaces the files of the previous run in out with files and their checksums.

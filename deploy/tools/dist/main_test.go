@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 )
 
 func TestParseTargets(t *testing.T) {
@@ -19,6 +20,19 @@ func TestDebianVersion(t *testing.T) {
 	for version, want := range map[string]string{"1.2.0": "1.2.0", "1.2.0-rc.1": "1.2.0~rc.1", "1.2.1-0.20260102030405-abc": "1.2.1~0.20260102030405.abc"} {
 		if got := debianVersion(version); got != want {
 			t.Errorf("%s: %s, want %s", version, got, want)
+		}
+	}
+}
+
+func TestPythonVersion(t *testing.T) {
+	committed := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	for version, want := range map[string]string{
+		"1.2.0":                      "1.2.0",
+		"1.2.0-rc.1":                 "1.2.0.dev20260102030405",
+		"1.2.1-0.20260102030405-abc": "1.2.1.dev20260102030405",
+	} {
+		if got := pythonVersion(version, committed); got != want {
+			t.Errorf("%s: got %s, want %s", version, got, want)
 		}
 	}
 }
