@@ -1,0 +1,81 @@
+package state
+
+import (
+	"database/sql"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	_ "github.com/go-sql-driver/mysql"
+	_ "github.com/lib/pq"
+
+	"github.com/berth/berth/internal/proctest"
+)
+
+// database is a private server, which listens only on a Unix socket.
+type database struct {
+	*sql.DB
+	socket, user string
+	start, stop  func()
+}
+
+// databases has one server of each kind.
+type databases struct{ postgres, mariadb *database }
+
+func startDatabases(t *testing.T) databases { return databases{startPostgres(t), startMariaDB(t)} }
+
+func startPostgres(t *testing.T) *database {
+	l := proctest.New(t)
+	dir, err := os.MkdirTemp("", "postgres-") // the parent of t.TempDir is closed to other users
+	l.Must(err)
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	postgres, err := proctest.InitPostgres(dir, "test")
+	l.Must(err)
+
+	d := &database{socket: filepath.Join(dir, ".s.PGSQL.5432"), user: "test"}
+	d.open(l, "postgres", "host="+dir+" port=5432 user=test dbname=postgres sslmode=disable")
+	d.start = func() {
+		server := postgres.Server("max_connections=500")
+		l.Must(server.Start())
+		d.stop = func() {
+			_ = server.Process.Signal(syscall.SIGINT)
+			_ = server.Wait()
+		}
+		l.Await("PostgreSQL", d.Ping)
+	}
+	t.Cleanup(func() { d.stop() })
+	d.start()
+	return d
+}
+
+func startMariaDB(t *testing.T) *database {
+	dir, err := os.MkdirTemp("", "mariadb-") // the path of a socket must be short
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	l := proctest.New(t) // kills the server before that cleanup
+	l.Must(err)
+	l.Must(os.Mkdir(filepath.Join(dir, "test"), 0o755)) // the schema
+
+	d := &database{socket: filepath.Join(dir, "socket"), user: "root"}
+	d.open(l, "mysql", "root@unix("+d.socket+")/test")
+	d.start = func() {
+		server := l.Command("mariadb", "/usr/sbin/mariadbd", "--no-defaults", "--datadir="+dir, "--socket="+d.socket,
+			"--skip-networking", "--skip-grant-tables", "--user=root", "--max-connections=500", "--log-warnings=0",
+			"--innodb-log-file-size=32M", "--innodb-flush-log-at-trx-commit=2").Start()
+		d.stop = func() {
+			server.Signal(syscall.SIGTERM)
+			server.Status()
+		}
+		l.Await("MariaDB", d.Ping)
+	}
+	d.start()
+	return d
+}
+
+func (d *database) open(l *proctest.Lab, driver, source string) {
+	db, err := sql.Open(driver, source)
+	l.Must(err)
+	l.T.Cleanup(func() { _ = db.Close() })
+	db.SetMaxIdleConns(0) // a restart would break them
+	d.DB = db
+}

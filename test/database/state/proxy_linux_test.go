@@ -1,0 +1,139 @@
+package state
+
+import (
+	"net"
+	"regexp"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/internal/proctest"
+)
+
+// proxy is the network between a library and its database.
+type proxy struct {
+	t        testing.TB
+	address  *net.TCPAddr
+	accepted atomic.Int64
+	next     atomic.Pointer[heldStatement] // waits for its packet
+
+	mu      sync.Mutex
+	clients []net.Conn
+}
+
+// heldStatement is a statement that stays in flight until the test delivers it.
+type heldStatement struct {
+	t        testing.TB
+	pattern  *regexp.Regexp
+	arrived  chan struct{}
+	released chan struct{}
+	closed   chan struct{} // the server has closed the statement's connection
+}
+
+func newProxy(t testing.TB, d *database) *proxy {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &proxy{t: t, address: listener.Addr().(*net.TCPAddr)}
+	t.Cleanup(p.cut)
+	t.Cleanup(func() { _ = listener.Close() })
+	go func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			p.accepted.Add(1)
+			p.mu.Lock()
+			p.clients = append(p.clients, client)
+			p.mu.Unlock()
+			go p.relay(client, d.socket)
+		}
+	}()
+	return p
+}
+
+func (p *proxy) relay(client net.Conn, socket string) {
+	defer client.Close()
+	server, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket})
+	if err != nil {
+		return
+	}
+	defer server.Close()
+	closed := make(chan struct{})
+	defer close(closed)
+
+	go func() {
+		eachPacket(client, func(packet []byte) {
+			p.awaitRelease(packet, closed)
+			_, _ = server.Write(packet)
+		})
+		_ = server.CloseWrite() // the server still runs what it has received
+	}()
+	eachPacket(server, func(packet []byte) { _, _ = client.Write(packet) })
+}
+
+func eachPacket(from net.Conn, handle func([]byte)) {
+	buffer := make([]byte, 64<<10)
+	for {
+		n, err := from.Read(buffer)
+		if err != nil {
+			return
+		}
+		handle(buffer[:n])
+	}
+}
+
+// awaitRelease returns immediately, unless the packet is the one to hold.
+func (p *proxy) awaitRelease(packet []byte, closed chan struct{}) {
+	held := p.next.Load()
+	if held == nil || !held.pattern.Match(packet) || !p.next.CompareAndSwap(held, nil) {
+		return
+	}
+	held.closed = closed
+	close(held.arrived)
+	select {
+	case <-held.released:
+	case <-p.t.Context().Done():
+	}
+}
+
+// hold holds the next packet from the library that matches a pattern.
+func (p *proxy) hold(pattern string) *heldStatement {
+	held := &heldStatement{t: p.t, pattern: regexp.MustCompile(pattern), arrived: make(chan struct{}), released: make(chan struct{})}
+	p.next.Store(held)
+	return held
+}
+
+// cut breaks the library's open connections. A held statement stays in flight.
+func (p *proxy) cut() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, client := range p.clients {
+		_ = client.Close()
+	}
+	p.clients = nil
+}
+
+func (h *heldStatement) await() { receive(h.t, "the statement to hold", h.arrived) }
+
+func (h *heldStatement) deliver() { close(h.released) }
+
+// deliverLate delivers a statement whose connection is broken, and waits until the server has run it.
+func (h *heldStatement) deliverLate() {
+	h.deliver()
+	receive(h.t, "the end of the held statement", h.closed)
+}
+
+func receive[T any](t testing.TB, what string, from <-chan T) T {
+	t.Helper()
+	select {
+	case v := <-from:
+		return v
+	case <-time.After(proctest.Timeout):
+		t.Fatalf("timed out waiting for %s", what)
+		panic("unreachable")
+	}
+}

@@ -1,0 +1,101 @@
+// The calls that the rows of the table can order. actions.py has the same names.
+import { AsyncLocalStorage } from "node:async_hooks";
+import { setImmediate } from "node:timers/promises";
+import { State } from "berth-state";
+
+/**
+ * The types are any, because many actions pass wrong ones on purpose.
+ *
+ * @typedef {{ pool: any, state: any, table: string, headers: any, arg: any }} Order
+ * @typedef {{ items: any[] }} Cart
+ */
+
+/** @type {any} */
+const UntypedState = State;
+const user = new AsyncLocalStorage();
+
+/** @type {(order: Order, change: (cart: Cart) => unknown) => Promise<Cart>} */
+const update = ({ state, headers }, change) => state.update(headers, change);
+
+/** @type {(order: Order, item: unknown) => Promise<Cart>} */
+const add = (order, item) => update(order, (cart) => { cart.items.push(item); });
+
+/** @param {Order} order */
+async function takeConnection({ pool }) {
+  const connection = await (pool.getConnection ? pool.getConnection() : pool.connect());
+  connection.on("error", () => {}); // the end of the row breaks it
+  return connection;
+}
+
+/** @type {Record<string, (order: Order) => unknown>} */
+export const actions = {
+  get: ({ state, headers }) => state.get(headers),
+  delete: ({ state, headers }) => state.delete(headers),
+  add: (order) => add(order, order.arg),
+  touch: (order) => update(order, () => {}),
+  refuse: (order) => update(order, (cart) => {
+    cart.items.push("refused");
+    throw new Error("sold out");
+  }),
+  count: async ({ state, headers }) => (await state.get(headers)).items.length,
+  addLarge: async (order) => (await add(order, "x".repeat(order.arg))).items.length,
+  addDate: (order) => add(order, new Date(0)),
+  addUser: (order) => user.run(order.arg, () => update(order, (cart) => { cart.items.push(user.getStore()); })),
+  addWithoutAwait: (order) => { add(order, order.arg); },
+  addWithFetchHeaders: (order) => add({ ...order, headers: new Headers(order.headers) }, order.arg),
+  async modifyResults(order) {
+    const item = ["kept"];
+    (await add(order, item)).items.push("lost");
+    (await order.state.get(order.headers)).items.push("lost");
+    item.push("lost");
+  },
+  /** Makes many calls at the same time, and returns how many have succeeded, and the last error. */
+  async flood(order) {
+    const results = await Promise.allSettled(Array.from({ length: order.arg }, () => update(order, () => {})));
+    const errors = results.filter((result) => result.status === "rejected").map((result) => String(result.reason));
+    return [results.length - errors.length, errors.at(-1) ?? ""];
+  },
+
+  // The application's own use of the pool.
+  async leakTransaction(order) {
+    const connection = await takeConnection(order);
+    await connection.query("BEGIN");
+    connection.release();
+  },
+  async occupyConnection(order) {
+    order.pool.occupied = await takeConnection(order);
+  },
+  freeConnection: ({ pool }) => pool.occupied.release(),
+
+  // Changes that would be lost.
+  asyncChange: (order) => update(order, async (cart) => { await setImmediate(); cart.items.push("lost"); }),
+  reducer: (order) => update(order, (cart) => ({ items: [...cart.items, "lost"] })),
+  valueAsChange: ({ state, headers }) => state.update(headers, { items: ["lost"] }),
+  nestedCall: (order) => update(order, () => { add(order, "nested"); }),
+  async lateChange(order) {
+    let callback = () => {};
+    await update(order, (cart) => { callback = () => { cart.items.push("lost"); }; });
+    callback();
+  },
+
+  // Values that JSON would change.
+  addSet: (order) => add(order, new Set([1])),
+  addMap: (order) => add(order, new Map([[1, 2]])),
+  addInstance: (order) => add(order, new (class Item {})()),
+  addNaN: (order) => add(order, NaN),
+  addFunction: (order) => add(order, () => {}),
+  addUnsafeInteger: (order) => add(order, 2 ** 53),
+  addUndefined: (order) => add(order, undefined),
+  addInvalidDate: (order) => add(order, new Date("never")),
+  addNamedField: (order) => add(order, Object.assign([], { total: 1 })),
+
+  // Wrong arguments.
+  requestAsHeaders: ({ state, headers }) => state.get(new Request("http://carts/", { headers })),
+  openScalar: ({ pool, table }) => UntypedState.open(pool, "other", 0, { table }),
+  openAgain: ({ pool, table }) => State.open(pool, "cart", { notes: [] }, { table }),
+  openKind: ({ pool, table, arg }) => State.open(pool, arg, {}, { table }).then(() => {}),
+  openTable: ({ pool, arg }) => State.open(pool, "cart", {}, { table: arg }).then(() => {}),
+  openMisspelled: ({ pool, table }) => UntypedState.open(pool, "other", {}, { tabel: table }),
+  openConnection: async (order) => State.open(await takeConnection(order), "other", {}, { table: order.table }),
+  construct: ({ pool }) => new UntypedState(pool, "other", {}),
+};

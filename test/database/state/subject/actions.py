@@ -1,0 +1,183 @@
+"""The calls that the rows of the table can order. actions.js has the same names.
+
+With an AsyncState, an action may return an awaitable.
+"""
+
+import asyncio
+import contextvars
+import inspect
+import os
+import sqlite3
+import threading
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from berth_state import AsyncState, State
+
+
+class Order(NamedTuple):
+    """The types are Any, because many actions pass wrong ones on purpose."""
+
+    pool: Any  # with threads, the function that connects
+    state: Any
+    table: str
+    headers: Any
+    arg: Any
+
+
+user = contextvars.ContextVar[str]("user")
+thread = threading.local()
+occupied: dict[Any, Any] = {}  # a connection of each pool
+
+
+def update(order: Order, change: Callable[[Any], object]) -> Any:
+    return order.state.update(order.headers, change)
+
+
+def add(order: Order, item: object) -> Any:
+    return update(order, lambda cart: cart["items"].append(item))
+
+
+def then(result: Any, use: Callable[[Any], Any]) -> Any:
+    """Passes the result of a call to use, with either class."""
+
+    async def await_and_use() -> Any:
+        used = use(await result)
+        return await used if inspect.isawaitable(used) else used
+
+    return await_and_use() if inspect.isawaitable(result) else use(result)
+
+
+def count_items(cart: Any) -> int:
+    return len(cart["items"])
+
+
+def refuse(cart: Any) -> None:
+    cart["items"].append("refused")
+    raise Exception("sold out")
+
+
+def add_user(order: Order) -> Any:
+    if isinstance(order.state, State):
+        thread.user = order.arg
+        return update(order, lambda cart: cart["items"].append(thread.user))
+    user.set(order.arg)
+    return update(order, lambda cart: cart["items"].append(user.get()))
+
+
+def add_without_await(order: Order) -> None:
+    add(order, order.arg)
+
+
+async def add_and_cancel(order: Order) -> None:
+    request = asyncio.create_task(add(order, order.arg))
+    await asyncio.sleep(0)
+    request.cancel()
+
+
+def modify_results(order: Order) -> Any:
+    item = ["kept"]
+
+    def modify_and_get(cart: Any) -> Any:
+        cart["items"].append("lost")
+        item.append("lost")
+        return then(order.state.get(order.headers), lambda cart: cart["items"].append("lost"))
+
+    return then(add(order, item), modify_and_get)
+
+
+async def flood(order: Order) -> object:
+    """Makes many calls at the same time. Returns how many have succeeded, and the last error."""
+
+    async def touch() -> None:
+        await update(order, lambda _: None)
+
+    results = await asyncio.gather(*(touch() for _ in range(order.arg)), return_exceptions=True)
+    errors = [f"{type(error).__name__}: {error}" for error in results if error]
+    return [len(results) - len(errors), errors[-1] if errors else ""]
+
+
+def add_after_fork(order: Order) -> int:
+    """Adds an item in a child process, and returns its exit status."""
+    pid = os.fork()
+    if pid == 0:
+        try:
+            add(order, order.arg)
+            os._exit(0)
+        finally:
+            os._exit(1)
+    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+
+
+async def occupy_connection(order: Order) -> None:
+    occupied[order.pool] = await order.pool.acquire()
+
+
+async def change_asynchronously(cart: Any) -> None:
+    cart["items"].append("lost")
+
+
+def nested_call(order: Order) -> Any:
+    def change(_: Any) -> None:
+        add(order, "nested")
+
+    return update(order, change)
+
+
+def open_state(order: Order, kind: object, initial: object, **options: Any) -> Any:
+    opener: Any = State if isinstance(order.state, State) else AsyncState.open
+    opened = opener(order.pool, kind, initial, **{"table": order.table, **options})
+    return then(opened, lambda _: None)
+
+
+def open_connection(order: Order) -> Any:
+    connection = order.pool() if isinstance(order.state, State) else order.pool.acquire()
+    return then(connection, lambda c: open_state(order._replace(pool=c), "other", {}))
+
+
+def open_shared_connection(order: Order) -> Any:
+    connection = order.pool()
+    return open_state(order._replace(pool=lambda: connection), "other", {})
+
+
+ACTIONS: dict[str, Callable[[Order], Any]] = {
+    "get": lambda order: order.state.get(order.headers),
+    "delete": lambda order: order.state.delete(order.headers),
+    "add": lambda order: add(order, order.arg),
+    "touch": lambda order: update(order, lambda _: None),
+    "refuse": lambda order: update(order, refuse),
+    "count": lambda order: then(order.state.get(order.headers), count_items),
+    "addLarge": lambda order: then(add(order, "x" * order.arg), count_items),
+    "addUser": add_user,
+    "addWithoutAwait": add_without_await,
+    "addAndCancel": add_and_cancel,
+    "addAfterFork": add_after_fork,
+    "modifyResults": modify_results,
+    "flood": flood,
+    # The application's own use of the pool.
+    "occupyConnection": occupy_connection,
+    "freeConnection": lambda order: order.pool.release(occupied.pop(order.pool)),
+    # Changes that would be lost.
+    "asyncChange": lambda order: update(order, change_asynchronously),
+    "reducer": lambda order: update(order, lambda cart: {"items": [*cart["items"], "lost"]}),
+    "valueAsChange": lambda order: order.state.update(order.headers, {"items": ["lost"]}),
+    "nestedCall": nested_call,
+    "addInThread": lambda order: asyncio.to_thread(add_without_await, order),
+    # Values that JSON would change.
+    "addSet": lambda order: add(order, {1}),
+    "addInstance": lambda order: add(order, object()),
+    "addNaN": lambda order: add(order, float("nan")),
+    "addFunction": lambda order: add(order, print),
+    "addIntegerKey": lambda order: add(order, {7: "seven"}),
+    # Wrong arguments.
+    "requestAsHeaders": lambda order: order.state.get(order),
+    "openScalar": lambda order: open_state(order, "other", 0),
+    "openAgain": lambda order: open_state(order, "cart", {"notes": []}),
+    "openKind": lambda order: open_state(order, order.arg, {}),
+    "openTable": lambda order: open_state(order, "cart", {}, table=order.arg),
+    "openMisspelled": lambda order: open_state(order, "other", {}, tabel=order.table),
+    "openConnection": open_connection,
+    "openSharedConnection": open_shared_connection,
+    "openSqlite": lambda order: State(lambda: sqlite3.connect(":memory:"), "other", {}),
+    "construct": lambda order: AsyncState(order.pool, "other", {}),
+}

@@ -1,0 +1,53 @@
+// Usage: node subject.js DRIVER
+//
+// Reads orders as lines of JSON, starts each immediately, and prints its result when it ends.
+import { createInterface } from "node:readline";
+import mysql from "mysql2";
+import pg from "pg";
+import { State } from "berth-state";
+import { actions } from "./actions.js";
+
+/** @typedef {{ port: number, user: string, table: string, variant: string }} Target */
+
+class OlderClient extends pg.Client {
+  getTransactionStatus = /** @type {any} */ (undefined);
+}
+
+/** @type {Record<string, (target: Target) => any>} */
+const createPool = {
+  pg({ port, user, variant }) {
+    return new pg.Pool({
+      host: "127.0.0.1", port, user, database: "postgres",
+      max: variant === "one-connection" ? 1 : 10,
+      Client: variant === "older-driver" ? OlderClient : pg.Client,
+    });
+  },
+  mysql2({ port, user, variant }) {
+    const unusual = { charset: "latin1", flags: ["-FOUND_ROWS"], nestTables: true };
+    const pool = mysql.createPool({
+      host: "127.0.0.1", port, user, database: "test",
+      connectionLimit: variant === "one-connection" ? 1 : 10,
+      ...(variant === "unusual-settings" ? unusual : {}),
+    });
+    if (variant === "no-autocommit") pool.on("connection", (connection) => connection.query("SET autocommit = 0"));
+    return variant === "unusual-settings" ? pool : pool.promise();
+  },
+};
+
+const sessions = new Map();
+
+/** @param {{ session: string, action: string, headers: Record<string, string>, arg: any }} order */
+async function run({ session, action, headers, arg }) {
+  if (action !== "open") return actions[action]({ ...sessions.get(session), headers, arg });
+  const pool = createPool[process.argv[2]](arg);
+  const state = await State.open(pool, "cart", { items: [] }, { table: arg.table });
+  sessions.set(session, { pool, state, table: arg.table });
+}
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const order = JSON.parse(line);
+  run(order).then(
+    (value) => console.log(JSON.stringify({ id: order.id, value })),
+    (error) => console.log(JSON.stringify({ id: order.id, error: `${error.name}: ${error.message}` })),
+  );
+}

@@ -1,0 +1,138 @@
+package state
+
+import "testing"
+
+type trap struct {
+	name    string
+	drivers drivers
+	check   func(s *session) // gets an open State with an empty table
+}
+
+// traps has a row for each rule and each error of the libraries. The slowest rows come first.
+var traps = []trap{
+	// Limits.
+	{"hung-statement", batching, hungStatement},
+	{"hung-thread", threads, hungThread},
+	{"exhausted-pool", batching, exhaustedPool},
+	{"waiting-calls", batching, waitingCalls},
+	{"batch-size", batching, batchSize},
+	{"value-size", all, valueSize},
+	{"eviction", all, eviction},
+
+	// The five rules.
+	{"concurrent-changes", all, concurrentChanges},
+	{"order-of-calls", batching, orderOfCalls},
+	{"epochs-in-one-queue", batching, epochsInOneQueue},
+	{"key-comes-back", all, keyComesBack},
+	{"write-during-claim", all, writeDuringClaim},
+	{"earlier-owner-claims", all, earlierOwnerClaims},
+	{"earlier-owner-writes", all, earlierOwnerWrites},
+	{"missing-claim", all, missingClaim},
+	{"second-worker", all, secondWorker},
+	{"late-write", all, lateWrite},
+	{"lost-response", all, lostResponse},
+	{"failed-batch", batching, failedBatch},
+	{"delete", all, deleteKeepsRow},
+
+	// Connections and tables.
+	{"leaked-transaction", node, leakedTransaction("")},
+	{"leaked-transaction-older-driver", pg, leakedTransaction("older-driver")},
+	{"no-autocommit", mysql2 | asyncpg, noAutocommit},
+	{"broken-connections", all, brokenConnections},
+	{"fork", threads, fork},
+	{"concurrent-open", all, concurrentOpen},
+	{"restricted-user", onPostgres, restrictedUser},
+	{"keyword-as-table", all, keywordAsTable},
+
+	// Values and callers.
+	{"texts", all, texts("")},
+	{"unusual-settings", threads | mysql2, texts("unusual-settings")},
+	{"large-numbers", all, largeNumbers},
+	{"foreign-value", all, foreignValue},
+	{"aliased-result", all, aliasedResult},
+	{"context-of-caller", all, contextOfCaller},
+	{"date", node, adds("addDate", "1970-01-01T00:00:00.000Z")},
+	{"fetch-headers", node, adds("addWithFetchHeaders", "a")},
+	{"forgotten-await", batching, adds("addWithoutAwait", "a")},
+	{"canceled-request", asyncpg, adds("addAndCancel", "a")},
+	{"refusal", all, fails("refuse", "(Error|Exception): sold out")},
+
+	// Changes that would be lost.
+	{"async-change", all, fails("asyncChange", "TypeError: .*not be async: await first")},
+	{"reducer", all, fails("reducer", "TypeError: .*return nothing: write")},
+	{"value-as-change", all, fails("valueAsChange", "TypeError: update takes a function")},
+	{"nested-call", all, fails("nestedCall", "TypeError: .*must not call a State")},
+	{"late-change", node, fails("lateChange", "TypeError: .*not extensible")},
+	{"other-thread", asyncpg, fails("addInThread", "TypeError: .*call it in an async def")},
+
+	// Values that JSON would change.
+	{"set", all, fails("addSet", cannotStore)},
+	{"map", node, fails("addMap", cannotStore)},
+	{"instance", all, fails("addInstance", cannotStore)},
+	{"nan", all, fails("addNaN", cannotStore)},
+	{"function", all, fails("addFunction", cannotStore)},
+	{"integer-key", anyPython, fails("addIntegerKey", cannotStore)},
+	{"unsafe-integer", node, fails("addUnsafeInteger", cannotStore)},
+	{"undefined-element", node, fails("addUndefined", cannotStore)},
+	{"invalid-date", node, fails("addInvalidDate", cannotStore)},
+	{"named-field-of-array", node, fails("addNamedField", cannotStore)},
+
+	// Wrong arguments.
+	{"headers", all, wrongHeaders},
+	{"names", all, wrongNames},
+	{"request-as-headers", all, fails("requestAsHeaders", "TypeError: no Berth-Identity")},
+	{"scalar-initial-value", all, fails("openScalar", "TypeError: .*use an initial value such as")},
+	{"second-state", all, fails("openAgain", "TypeError: .*already has a State")},
+	{"misspelled-option", all, fails("openMisspelled", "TypeError: .*(only option|tabel)")},
+	{"connection-as-pool", all, fails("openConnection", "TypeError: .*not a connection")},
+	{"shared-connection", threads, fails("openSharedConnection", "TypeError: .*a new connection each time")},
+	{"other-driver", threads, fails("openSqlite", "TypeError: connect has returned")},
+	{"constructor", batching, fails("construct", "TypeError: .*write await")},
+}
+
+const cannotStore = "TypeError: JSON cannot store .*: use "
+
+func TestTraps(t *testing.T) {
+	t.Parallel()
+	d := startDatabases(t)
+	for driver, name := range driverNames {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			subject := original.startSubject(t, driver, d)
+			for _, trap := range traps {
+				if !subject.is(trap.drivers) {
+					continue
+				}
+				t.Run(trap.name, func(t *testing.T) {
+					t.Parallel()
+					trap.run(t, subject)
+				})
+			}
+		})
+	}
+}
+
+func (trap trap) run(t testing.TB, subject *subject) {
+	s := subject.newSession(t, newTableName())
+	s.open("").wantSuccess()
+	trap.check(s)
+}
+
+// fails checks that an action gets an error, stores nothing, and leaves the key usable.
+func fails(action, pattern string) func(*session) {
+	return func(s *session) {
+		s.add("a").wantItems("a")
+		s.start(action, "lost").wantError(pattern)
+		s.add("b").wantItems("a", "b")
+		s.wantStored("a", "b")
+	}
+}
+
+// adds checks that an action stores an item.
+func adds(action string, item any) func(*session) {
+	return func(s *session) {
+		s.start(action, item).wantSuccess()
+		s.get().wantItems(item)
+		s.wantStored(item)
+	}
+}

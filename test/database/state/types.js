@@ -1,0 +1,39 @@
+// Only the type checker reads this file. It checks what the declarations of berth-state accept and reject.
+import mysql from "mysql2";
+import pg from "pg";
+import { State, StateError } from "berth-state";
+import * as source from "../../../state/node/src/index.js";
+
+/** @type {typeof State.open} the source must do what the declarations promise */
+export const open = source.State.open;
+
+const initial = { count: 0 };
+const counters = await State.open(new pg.Pool(), "counter", initial);
+await State.open(mysql.createPool({}), "counter", initial, { table: "counters" });
+await State.open(mysql.createPool({}).promise(), "counter", initial);
+// @ts-expect-error a connection is no pool
+await State.open(new pg.Client(), "counter", initial);
+// @ts-expect-error a change cannot modify a number
+await State.open(new pg.Pool(), "counter", 0);
+
+/**
+ * @param {{ count: number }} counter
+ * @returns {void}
+ */
+function increment(counter) {
+  counter.count += 1;
+}
+
+const headers = new Headers();
+await counters.update(headers, increment);
+await counters.update({ "berth-identity": "counter/1" }, (counter) => { counter.count += 1; });
+// @ts-expect-error a change returns nothing
+await counters.update(headers, (counter) => counter.count + 1);
+// @ts-expect-error a change is not async
+await counters.update(headers, async (counter) => { counter.count += 1; });
+// @ts-expect-error the value has the type of the initial one
+console.log((await counters.get(headers)).total);
+// @ts-expect-error a request is not its headers
+await counters.delete(new Request("http://counters/"));
+
+console.log(new StateError("failed").message);
