@@ -4,6 +4,7 @@ CACHE    := .ci/cache
 NODE     := examples/node
 ROOMS    := examples/rooms
 SERVICES := test/agent/services
+STATE    := test/database/state
 # A fault test that fails leaves its run directory here.
 FAILED   := .ci/failed
 # Shell programs run in the repository's root.

@@ -15,7 +15,7 @@ lintjs: jstools # the part of lint that checks JavaScript: eslint, and tsc on it
 	$(JS)/node_modules/.bin/eslint --config $(JS)/eslint.config.js --max-warnings 0 $$(git ls-files '*.js' '*.mjs')
 	@set -ex; for project in $(JS)/tsconfig*.json; do $(JS)/node_modules/.bin/tsc --project $$project; done
 
-jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) test test/agent/yjs $(SERVICES) $(NODE) $(ROOMS))
+jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) test test/agent/yjs $(SERVICES) $(STATE) $(NODE) $(ROOMS))
 
 %/node_modules/.package-lock.json: %/package-lock.json
 	@command -v npm >/dev/null || { echo "the JavaScript linters and tests need Node.js 20 or later, with npm"; exit 1; }
@@ -26,10 +26,14 @@ lintpy: pytools # the part of lint that checks Python: ruff, and mypy in strict 
 	cd $(COUNTER) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy .
 	cd $(SERVICES) && ruff check --no-cache . && ruff format --no-cache --check .
 	cd $(SERVICES) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy */*.py
+	cd state/python && ruff check --no-cache . && ruff format --no-cache --check .
+	cd state/python && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy berth_state
+	cd $(STATE) && ruff check --no-cache . && ruff format --no-cache --check .
+	cd $(STATE) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy */*.py
 	cmp lookupclient/fence/fence.lua $(COUNTER)/fence.lua
 
 pytools:
-	@$(INSTALL) python
+	@$(INSTALL) python state
 
 lintsh: shellcheck # the part of lint that checks shell scripts
 	shellcheck $$(git grep -lE '^#!(/bin/|/usr/bin/env )(ba)?sh' -- .ci deploy)

@@ -2,10 +2,10 @@
 
 # The suites of test-system. Those that mostly wait run two at a time, the longest first. The others
 # load the machine, or have members that keep their leases only if they get CPU time.
-WAITING_SUITES := test-database test-faultapp test-protoactor test-etcd test-examples test-node test-differential test-tools
+WAITING_SUITES := test-database test-faultapp test-state test-protoactor test-etcd test-examples test-node test-differential test-tools
 BUSY_SUITES    := test-load test-console test-root test-balancers test-agent-race
 
-.PHONY: test-system $(WAITING_SUITES) $(BUSY_SUITES) testdrivers drivertools agenttools databases database-faults
+.PHONY: test-system $(WAITING_SUITES) $(BUSY_SUITES) testdrivers drivertools agenttools statetools databases database-faults
 
 DRIVERS := test/database
 CART    := examples/cart
@@ -18,12 +18,12 @@ BALANCE := test/balancers
 strict = $(CACHE)/noskips $(GO) -C $(1) test -json -count=1 -vet=off
 
 # System tests are the tests in files named *_system_test.go, which have the build tag "system".
-SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -name node_modules -prune -o -path ./$(CART) -prune -o -path ./$(WALLET) -prune -o -path ./$(ETCD) -prune -o -path ./$(BALANCE) -prune -o -name '*_system_test.go' -print))
+SYSTEM_FILES = $(sort $(shell find . -name '.?*' -prune -o -name node_modules -prune -o -path ./$(CART) -prune -o -path ./$(WALLET) -prune -o -path ./$(ETCD) -prune -o -path ./$(BALANCE) -prune -o -path ./deploy/tools -prune -o -name '*_system_test.go' -print))
 
 test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
 	@$(NEED_ROOT)
 	@$(INSTALL) system helm balancers
-	@$(MAKE) --no-print-directory -j 1 drivertools agenttools build # now, so that no two suites install the same thing
+	@$(MAKE) --no-print-directory -j 1 drivertools agenttools statetools build # now, so that no two suites install the same thing
 	@$(call both,$(call suites,2,$(WAITING_SUITES)),$(call suites,1,$(BUSY_SUITES)))
 
 # $(call suites,N,TARGETS) runs N targets at a time, and prints the output and the time of each.
@@ -73,6 +73,10 @@ test-load: drivertools # services under load
 test-faultapp: drivertools # a sample of the bugs that berth fault app must find
 	$(call strict,$(DRIVERS)) -timeout 20m -parallel 8 ./faultapp
 
+test-state: statetools ## Tests: run the part of test-system that tests the libraries for Node.js and Python on real databases, and installs them
+	$(call strict,$(DRIVERS)) -timeout 30m -parallel 12 ./state
+	$(call strict,deploy/tools) -tags system -run '^TestLibraries_' ./dist
+
 test-examples: drivertools # the Go services in examples/
 	$(call strict,$(CART)) -tags system .
 	$(call strict,examples/quickstart) .
@@ -90,6 +94,9 @@ drivertools: databases pytools $(SERVICES)/node_modules/.package-lock.json
 
 agenttools: jstools pytools # what the system tests of berth agent run
 	@$(INSTALL) system nginx databases browser
+
+statetools: databases $(STATE)/node_modules/.package-lock.json
+	@$(INSTALL) state
 
 databases:
 	@$(INSTALL) databases
