@@ -42,6 +42,11 @@ func (f *forwarding) needsHop() bool {
 	if len(f.in.Trailer) > 0 {
 		return true
 	}
+	// A process may be unable to reach its own address, as with a certificate for only its public name.
+	// A response without a write deadline is then better than none.
+	if f.ownHopHasFailed {
+		return false
+	}
 	// Middleware may have changed a deadline that the forwarder has lifted, and net/http cannot read it.
 	server, ok := f.in.Context().Value(http.ServerContextKey).(*http.Server)
 	if !ok {

@@ -51,7 +51,7 @@ func (x *exchange) Cut(sparesDownload bool) {
 func (x *exchange) ForceCut() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.limitSparedWrite() || x.limitHiddenWrite() || x.refuseSlowWrites()
+	return x.limitSparedWrite() || x.limitHiddenWrite() || x.closeStalledConn() || x.refuseSlowWrites()
 }
 
 // limitSparedWrite ends the exemption of a download, and reports whether that ends it. The caller holds mu.

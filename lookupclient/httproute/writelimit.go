@@ -13,6 +13,10 @@ import (
 // writeGrace is how long a write may block after the exchange was interrupted.
 const writeGrace = 250 * time.Millisecond
 
+// overdueChecksMax is after how many checks a write counts as stalled: about 5s. Unlike a time, a count
+// allows for a process that is short of CPU time.
+const overdueChecksMax = 20
+
 // limitWrite gives the current write, or else the next, writeGrace to finish. The caller holds mu.
 //
 // Behind middleware that hides the server's writer, a download has no such limit, and programs rely on
@@ -33,7 +37,7 @@ func (x *exchange) limitWrite() {
 			return
 		}
 	}
-	x.writeDeadline = deadline
+	x.writeDeadline, x.overdueChecks = deadline, 0
 	if x.deadlineTimer == nil {
 		x.deadlineTimer = time.AfterFunc(2*writeGrace, x.repeatDeadline)
 	} else {
@@ -47,8 +51,27 @@ func (x *exchange) limitWrite() {
 func (x *exchange) repeatDeadline() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.writing > 0 && !x.detached {
-		route.SetWriteDeadline(x.in.Context(), x.w, x.writeDeadline)
-		x.deadlineTimer.Reset(writeGrace) // the close may not have begun yet
+	if x.writing == 0 || x.detached {
+		return
 	}
+	x.overdueChecks++
+	if x.overdueChecks >= overdueChecksMax && x.closeStalledConn() {
+		return
+	}
+	route.SetWriteDeadline(x.in.Context(), x.w, x.writeDeadline)
+	x.deadlineTimer.Reset(writeGrace) // the close may not have begun yet
+}
+
+// closeStalledConn ends a write that has outlasted its deadline, and reports whether it could. The caller holds mu.
+//
+// Over HTTP/2, a deadline only queues RST_STREAM, and the write fails once that frame is sent. A full
+// socket never sends it. Closing the connection also ends its other streams, so it is a last resort, and
+// spares the connections of members, which carry the requests of many users.
+func (x *exchange) closeStalledConn() bool {
+	isOverdue := x.writing > 0 && x.overdueChecks > 0 && !x.detached
+	if !isOverdue || !x.mayCloseConn {
+		return false
+	}
+	x.mayCloseConn = false
+	return route.CloseConn(x.in.Context())
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
+	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/lookupclient/peertls"
 )
 
@@ -155,6 +156,7 @@ func (s *Service) serveRequests(running context.Context, p *ports, trust *peertl
 		}
 		p.serve(at, handler)
 	}
+	routing.RememberConns(p.public.server)
 	if s.PeerListen == "" {
 		serve(p.public, s.limitInFlight(s.application(trust)))
 		return

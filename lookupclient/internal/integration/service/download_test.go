@@ -115,6 +115,12 @@ func startAlbumService(t *testing.T, kind lookupclient.Kind, middleware, file st
 }
 
 func startTLSAlbumService(t *testing.T, kind lookupclient.Kind, middleware, file string, config *tls.Config) *albumService {
+	a := newAlbumService(t, kind, middleware, file, config)
+	a.start("w1")
+	return a
+}
+
+func newAlbumService(t *testing.T, kind lookupclient.Kind, middleware, file string, config *tls.Config) *albumService {
 	a := &albumService{fleet: newFleet(t, false), tls: config}
 	kind.StopTimeout = smallStopTimeout
 	kind.Deactivate = func(_ *lookupclient.Activation, d lookupclient.Deactivation) {
@@ -137,7 +143,6 @@ func startTLSAlbumService(t *testing.T, kind lookupclient.Kind, middleware, file
 			albumStyles[a.Identity.Key](w, req, file)
 		})
 	}
-	a.start("w1")
 	return a
 }
 

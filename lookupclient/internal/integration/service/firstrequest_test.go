@@ -3,7 +3,9 @@ package service_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -139,4 +141,22 @@ func compareFirstRequests(f *fleet, app *firstrequest.App, takesHop func(kind st
 		})
 	}
 	running.Wait()
+}
+
+// A process cannot reach its own port if its certificate is only for its public name, for example.
+func TestFirstRequest_NeedsNoReachableAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, false)
+		f.configure = func(s *service.Service) {
+			s.Server.WriteTimeout = time.Minute
+			s.Member.Address = "w1:99"
+			s.Handle("POST /echo/{key}", "room", func(w http.ResponseWriter, req *http.Request, _ *lookupclient.Activation) {
+				_, _ = io.Copy(w, req.Body)
+			})
+		}
+		f.start("w1")
+		if got, want := f.sendTo("w1", http.MethodPost, "/echo/1", strings.NewReader("hello")), "200 hello"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
 }

@@ -1,0 +1,35 @@
+package route
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+)
+
+type serverConnKey struct{}
+
+// RememberConns lets [CloseConn] reach the server's connections. Call it before the server starts. It keeps
+// the server's ConnContext.
+func RememberConns(server *http.Server) {
+	own := server.ConnContext
+	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		if own != nil {
+			ctx = own(ctx, conn)
+		}
+		return context.WithValue(ctx, serverConnKey{}, conn)
+	}
+}
+
+// CloseConn closes the connection of a request, and reports whether ctx has that.
+func CloseConn(ctx context.Context) bool {
+	conn, ok := ctx.Value(serverConnKey{}).(net.Conn)
+	if !ok {
+		return false
+	}
+	if secure, isTLS := conn.(*tls.Conn); isTLS {
+		conn = secure.NetConn() // TLS would first send an alert, which can block
+	}
+	_ = conn.Close()
+	return true
+}

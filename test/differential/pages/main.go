@@ -1,0 +1,137 @@
+// Pages is a Go service whose middleware may compress responses:
+//
+//	pages ADDRESS SERVERS KIND
+//
+// It serves /MIDDLEWARE/PAGE/KEY. The tests also build it against release 0.11.0.
+package main
+
+import (
+	"compress/gzip"
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/go-chi/chi/v5/middleware"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/service"
+)
+
+func main() {
+	if len(os.Args) != 4 {
+		log.Fatal("usage: pages ADDRESS SERVERS KIND")
+	}
+	s := &service.Service{Listen: os.Args[1]}
+	s.Server = &http.Server{WriteTimeout: time.Minute} // so that a key's first request takes a hop too
+	s.Client.Servers = strings.Split(os.Args[2], ",")
+	s.Host(os.Args[3], lookupclient.Kind{})
+	s.Handle("/{middleware}/{page}/{key}", os.Args[3], servePage)
+	s.Handler = func(routes *http.ServeMux) http.Handler {
+		mux := http.NewServeMux()
+		mux.Handle("/none/", routes)
+		mux.Handle("/wraps/", middleware.Logger(routes))
+		mux.Handle("/chi/", middleware.Compress(1)(routes))
+		mux.Handle("/early/", compressEarly(routes))
+		mux.Handle("/late/", compressLate(routes, false))
+		mux.Handle("/late-checks/", compressLate(routes, true))
+		return mux
+	}
+	if err := s.Run(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func acceptsGzip(req *http.Request) bool {
+	return strings.Contains(req.Header.Get("Accept-Encoding"), "gzip")
+}
+
+// servePage sends a text that is short, long, of a declared length, or compressed by the handler itself.
+func servePage(w http.ResponseWriter, req *http.Request, _ *lookupclient.Activation) {
+	w.Header().Set("Content-Type", "text/plain")
+	text := strings.Repeat("hello ", 20_000)
+	switch req.PathValue("page") {
+	case "short":
+		text = text[:100]
+	case "declared":
+		w.Header().Set("Content-Length", fmt.Sprint(len(text)))
+	case "precompressed":
+		if acceptsGzip(req) {
+			w.Header().Set("Content-Encoding", "gzip")
+			zipped := gzip.NewWriter(w)
+			defer zipped.Close()
+			_, _ = io.WriteString(zipped, text)
+			return
+		}
+	}
+	_, _ = io.WriteString(w, text)
+}
+
+// gzipWriter compresses a response if begin returns true.
+type gzipWriter struct {
+	http.ResponseWriter
+	begin    func() bool
+	hasBegun bool
+	zipped   *gzip.Writer
+}
+
+func (w *gzipWriter) WriteHeader(status int) {
+	w.hasBegun = true
+	if w.begin() {
+		w.zipped = gzip.NewWriter(w.ResponseWriter)
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *gzipWriter) Write(p []byte) (int, error) {
+	if !w.hasBegun {
+		w.WriteHeader(http.StatusOK)
+	}
+	if w.zipped == nil {
+		return w.ResponseWriter.Write(p)
+	}
+	return w.zipped.Write(p)
+}
+
+func (w *gzipWriter) serve(next http.Handler, req *http.Request) {
+	next.ServeHTTP(w, req)
+	if w.zipped != nil {
+		_ = w.zipped.Close()
+	}
+}
+
+// compressEarly sets Content-Encoding before it calls the handler.
+func compressEarly(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		compresses := acceptsGzip(req)
+		if compresses {
+			w.Header().Set("Content-Encoding", "gzip")
+		}
+		(&gzipWriter{ResponseWriter: w, begin: func() bool {
+			w.Header().Del("Content-Length")
+			return compresses
+		}}).serve(next, req)
+	}
+}
+
+// compressLate decides when the response begins. It makes one of two common mistakes: either it does
+// not check for an earlier encoding, or it keeps Content-Length.
+func compressLate(next http.Handler, checksEncoding bool) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		(&gzipWriter{ResponseWriter: w, begin: func() bool {
+			isEncoded := checksEncoding && w.Header().Get("Content-Encoding") != ""
+			if !acceptsGzip(req) || isEncoded {
+				return false
+			}
+			w.Header().Set("Content-Encoding", "gzip")
+			if !checksEncoding {
+				w.Header().Del("Content-Length")
+			}
+			return true
+		}}).serve(next, req)
+	}
+}
