@@ -18,7 +18,8 @@ import (
 func (s *Service) logChecklist(logger *slog.Logger, listeners ...net.Addr) {
 	s.warnOfConflicts(logger)
 	if missing := s.missingSettings(); len(missing) > 0 && slices.ContainsFunc(listeners, isBeyondLoopback) {
-		logger.Info("the service lacks settings for production; see docs/service.md#checklist", "settings", strings.Join(missing, ", "))
+		logger.Info("the service lacks settings for production; see docs/service.md#checklist in berth's manual",
+			"settings", strings.Join(missing, ", "))
 	}
 }
 
@@ -36,6 +37,7 @@ func (s *Service) missingSettings() (missing []string) {
 	}
 	add(s.HealthCheck == nil, "HealthCheck")
 	add(s.MaxInFlight == 0, "MaxInFlight")
+	add(s.PeerListen == "" && s.Trust == nil, "PeerListen") // users could pose as a process that forwards
 	add(s.ShutdownDelay == 0, "ShutdownDelay")
 	for _, name := range slices.Sorted(maps.Keys(s.Member.Kinds)) {
 		k := s.Member.Kinds[name]

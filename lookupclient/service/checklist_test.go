@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/peertls"
 )
 
 func TestChecklist(t *testing.T) {
@@ -24,6 +25,8 @@ func TestChecklist(t *testing.T) {
 		"nothing":                {"::", unsetAll, all},
 		"nothing, on loopback":   {"127.0.0.1 ::1", unsetAll, ""},
 		"only PeerListen is out": {"127.0.0.1 10.0.0.7", unsetAll, all},
+		"no PeerListen":          {"::", func(s *Service, _ *kind) { s.PeerListen = "" }, `berth's manual" settings=PeerListen`},
+		"Trust instead":          {"::", func(s *Service, _ *kind) { s.PeerListen, s.Trust = "", &peertls.Trust{} }, ""},
 		"no IdleTimeout":         {"10.0.0.7", func(_ *Service, k *kind) { k.IdleTimeout = 0 }, `settings="IdleTimeout of cart"`},
 		"MaxResident instead":    {"10.0.0.7", func(_ *Service, k *kind) { k.IdleTimeout, k.MaxResident = 0, 10 }, ""},
 		"default AlarmTimeout":   {"::1", func(_ *Service, k *kind) { k.AlarmTimeout = 0 }, "kind=cart alarm_timeout=1m0s handler_timeout=30s"},
@@ -33,6 +36,7 @@ func TestChecklist(t *testing.T) {
 		"no queue":               {"::", func(s *Service, k *kind) { s.MaxInFlight, k.Serial = 999, false }, ""},
 	} {
 		s := &Service{HealthCheck: func(context.Context) error { return nil }, MaxInFlight: 1000, ShutdownDelay: time.Second}
+		s.PeerListen = ":8081"
 		k := kind{Serial: true, IdleTimeout: time.Minute, HandlerTimeout: 30 * time.Second, AlarmTimeout: time.Second}
 		k.Alarm = func(context.Context, *lookupclient.Activation) (time.Time, error) { return time.Time{}, nil }
 		tt.change(s, &k)

@@ -26,8 +26,8 @@ const (
 // the table of the options, for example because the database is unreachable or read-only. It changes no row.
 //
 // db is the pool of your States; for a pgx pool, pass stdlib.OpenDBFromPool(pool). checks is a second pool
-// for the same database, so that the check does not queue behind requests. HealthCheck keeps one
-// connection in it, and replaces that every 5s. If that connection fails or takes a second, the check also tries db,
+// for the same database, so that the check does not queue behind requests. HealthCheck replaces that pool's
+// limits, keeps one connection in it, and replaces that every 5s. If that connection fails or takes a second, the check also tries db,
 // and passes if either works. A process therefore stays healthy if only its new connections fail or are slow,
 // as after a change of the password, or if the first host of its URL is silent.
 //
@@ -42,6 +42,7 @@ func HealthCheck(db, checks *sql.DB, options Options) func(context.Context) erro
 	}
 	// With a limit on open connections, database/sql would dial for a waiting check without that check's
 	// context. A dial to a dead address could then hold the only place for minutes.
+	checks.SetMaxOpenConns(0)
 	checks.SetMaxIdleConns(1)
 	checks.SetConnMaxLifetime(checkLifetime)
 	h := &healthCheck{own: sqlpool.Standard(checks), shared: sqlpool.Standard(db), table: cmp.Or(options.Table, defaultTable)}

@@ -86,3 +86,14 @@ func TestHealthCheck_InvalidArguments(t *testing.T) {
 		t.Errorf("the application's pool has got a limit of %d", limit)
 	}
 }
+
+// With a limit, a dial to a dead address could hold the pool's only place for minutes.
+func TestHealthCheck_LiftsTheLimitOfItsPool(t *testing.T) {
+	m := &machine{driver: "sqlite", source: ":memory:"}
+	checks := m.db(t)
+	checks.SetMaxOpenConns(1)
+	sqlstate.HealthCheck(m.db(t), checks, sqlstate.Options{})
+	if limit := checks.Stats().MaxOpenConnections; limit != 0 {
+		t.Errorf("got a limit of %d, want none", limit)
+	}
+}
