@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/berth/berth/internal/child"
+	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -88,6 +90,17 @@ func (l *Lab) StartServers(n int, flags ...string) []*Server {
 	l.T.Cleanup(func() { _ = client.Close() })
 	l.Client = client
 	return servers
+}
+
+// IssueForAll issues one certificate for servers on loopback, members and clients. It sets [Lab.TLS], and
+// returns the flags.
+func (l *Lab) IssueForAll() []string {
+	l.T.Helper()
+	ca, _, err := mtls.OpenAuthority(l.Path("certs"))
+	l.Must(err)
+	l.TLS, err = ca.Issue("all", 24*time.Hour, "127.0.0.1")
+	l.Must(err)
+	return []string{"--tls-cert", l.TLS.Cert, "--tls-key", l.TLS.Key, "--tls-ca", l.TLS.CA}
 }
 
 // Leader returns the server that leads.

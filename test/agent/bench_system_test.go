@@ -35,6 +35,7 @@ func startProxies(b *testing.B) (l *agentLab, addresses map[string]string, agent
 		"forwarded": l.NewAgent("gateway", nil, docRoute),
 		"closing":   l.NewAgent("closing", docService, "--route=closing=/docs/{key}", "--upstream-close"),
 	}
+	agents["tls-owner"], agents["forwarded-tls"] = newTLSPair(b)
 	l.Binary = l.buildRelease()
 	agents["release"] = l.NewAgent("release", docService, "--route=release=/docs/{key}")
 	addresses = map[string]string{"go": l.Address()}
@@ -43,6 +44,7 @@ func startProxies(b *testing.B) (l *agentLab, addresses map[string]string, agent
 		a.AwaitReady()
 		addresses[name] = a.Listen
 	}
+	delete(addresses, "tls-owner") // it is only there for its gateway
 	l.Command("plain", docService("")[0], "plain-proxy", addresses["go"], agents["agent"].Upstream).Start()
 	l.AwaitListener("tcp", addresses["go"])
 	addresses["nginx"] = l.startNginx(agents["agent"].Upstream)
@@ -50,6 +52,15 @@ func startProxies(b *testing.B) (l *agentLab, addresses map[string]string, agent
 		l.Must(sendRequests(address, "GET", 16, 500, 0)) // places the keys
 	}
 	return l, addresses, agents
+}
+
+// newTLSPair starts a second cluster, which has TLS, and prepares an agent and a gateway for it.
+func newTLSPair(b *testing.B) (owner, gateway *proctest.Agent) {
+	l := newAgentLab(b)
+	certificate := l.IssueForAll()
+	l.StartServers(1, certificate...)
+	owner = l.NewAgent("agent", docService, append([]string{docRoute, "--peer-listen", l.Address()}, certificate...)...)
+	return owner, l.NewAgent("gateway", nil, append([]string{docRoute}, certificate...)...)
 }
 
 // buildRelease returns the path of the binary that the compatibility checks build. It is that of the
@@ -91,6 +102,7 @@ func compareRates(b *testing.B, l *agentLab, method string, addresses map[string
 		for _, peer := range []string{"release", "closing", "go", "nginx"} {
 			results["agent/"+peer] = append(results["agent/"+peer], rates["agent"]/rates[peer])
 		}
+		results["tls/forwarded"] = append(results["tls/forwarded"], rates["forwarded-tls"]/rates["forwarded"])
 	}
 	b.ReportMetric(0, "ns/op")
 	for unit, values := range results {

@@ -36,7 +36,7 @@ func startAgentPair(t *testing.T, hasPeerPort, hasTLS bool) *agentPair {
 	p := &agentPair{agentLab: newAgentLab(t), hasTLS: hasTLS}
 	var certificate []string
 	if hasTLS {
-		certificate = p.issue("all", "--host=127.0.0.1")
+		certificate = p.IssueForAll()
 	}
 	p.StartServers(1, append(certificate, "--member-ttl=5m")...)
 

@@ -8,11 +8,14 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/berth/berth/internal/child"
+	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -31,6 +34,7 @@ type berth struct {
 	program string   // the berth binary
 	servers []string // gRPC addresses
 	flags   []string // of the servers
+	tls     lookupclient.TLSFiles
 	client  *lookupclient.Client
 	session func() (*lookupclient.Session, error) // opens it on first use, because it writes to the log
 }
@@ -60,6 +64,11 @@ func startBerth(ctx context.Context, program, dir string, members int, member me
 }
 
 func (b *berth) startAll(ctx context.Context, members int, member memberCommand) (err error) {
+	if *withTLS {
+		if err := b.issueCertificate(); err != nil {
+			return err
+		}
+	}
 	for i := range serverNames {
 		b.servers = append(b.servers, b.address(i, 0))
 		err = errors.Join(err, b.startServer(i))
@@ -68,7 +77,7 @@ func (b *berth) startAll(ctx context.Context, members int, member memberCommand)
 	for i := range members {
 		name := fmt.Sprint("m", i+1)
 		program, args := member(b.program, name, servers)
-		err = errors.Join(err, b.start(name, program, args...))
+		err = errors.Join(err, b.start(name, program, b.withTLSFlags(args...)...))
 	}
 	if err != nil {
 		return err
@@ -85,11 +94,28 @@ func (b *berth) startAll(ctx context.Context, members int, member memberCommand)
 	}); err != nil {
 		return err
 	}
-	set := exec.CommandContext(ctx, b.program, "kind", "set", onPlaceKind, "--settle", "on-place", "--server", servers)
+	set := exec.CommandContext(ctx, b.program, b.withTLSFlags("kind", "set", onPlaceKind, "--settle", "on-place", "--server", servers)...)
 	if out, err := set.CombinedOutput(); err != nil {
 		return fmt.Errorf("berth kind set: %w: %s", err, out)
 	}
 	return nil
+}
+
+// issueCertificate issues one certificate for all processes.
+func (b *berth) issueCertificate() error {
+	ca, _, err := mtls.OpenAuthority(filepath.Join(b.dir, "certs"))
+	if err == nil {
+		b.tls, err = ca.Issue("all", 24*time.Hour, "127.0.0.1")
+	}
+	return err
+}
+
+// withTLSFlags completes the arguments of a command of berth.
+func (b *berth) withTLSFlags(args ...string) []string {
+	if !*withTLS {
+		return args
+	}
+	return append(args, "--tls-cert", b.tls.Cert, "--tls-key", b.tls.Key, "--tls-ca", b.tls.CA)
 }
 
 // connect gives b a new client.
@@ -117,12 +143,12 @@ func (b *berth) startServer(i int) error {
 		GRPC: b.address(i, 0), Raft: b.address(i, 1), HTTP: b.address(i, 2),
 		Join: join, Expect: 3,
 	}
-	return b.start(name, b.program, append(serve.Args(), b.flags...)...)
+	return b.start(name, b.program, b.withTLSFlags(serve.Args(b.flags...)...)...)
 }
 
 // open returns a new client with the default configuration.
 func (b *berth) open() (*lookupclient.Client, error) {
-	return lookupclient.Open(lookupclient.Config{Servers: b.servers})
+	return lookupclient.Open(lookupclient.Config{Servers: b.servers, TLS: b.tls})
 }
 
 func (b *berth) members(ctx context.Context) ([]*apiv1.Member, error) {
@@ -178,7 +204,7 @@ func (b *berth) Retire(context.Context, string) error { return nil }
 
 // ClientOf returns a client that calls only one server.
 func (b *berth) ClientOf(server int) (keyFinder, io.Closer, error) {
-	c, err := lookupclient.Open(lookupclient.Config{Servers: b.servers[server : server+1], ServersOnly: true})
+	c, err := lookupclient.Open(lookupclient.Config{Servers: b.servers[server : server+1], ServersOnly: true, TLS: b.tls})
 	return &berth{client: c}, c, err
 }
 

@@ -5,9 +5,12 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/berth/berth/lookupclient"
 )
 
 // leaderFailure is a way in which a leader fails.
@@ -31,17 +34,59 @@ const (
 func measureFailovers(ctx context.Context, of contender, record recorder) error {
 	for _, failure := range leaderFailures {
 		err := of.start.with(ctx, failoverWriters, func(s system) error {
-			gap, err := measureOutage(ctx, s.(consensusSystem), failure)
-			if err == nil {
-				record(measure{"failover: " + failure.name, "%.0f ms"}, milliseconds(gap))
+			members, leave, err := joinFleet(ctx, s)
+			defer leave()
+			if err != nil {
+				return err
 			}
-			return err
+			gap, err := measureOutage(ctx, s.(consensusSystem), failure)
+			if err != nil {
+				return err
+			}
+			record(measure{"failover: " + failure.name, "%.0f ms"}, milliseconds(gap))
+			if len(members) > 0 {
+				record(measure{"lost leases: " + failure.name, "%.0f"}, float64(countLostLeases(members)))
+			}
+			return nil
 		})
 		if err != nil {
 			return fmt.Errorf("%s: %w", failure.name, err)
 		}
 	}
 	return nil
+}
+
+// joinFleet adds the members of -fleet, if s is berth. Each has its own connections, which a failover replaces.
+func joinFleet(ctx context.Context, s system) (members []*lookupclient.Member, leave func(), _ error) {
+	var clients []io.Closer
+	leave = func() {
+		for _, c := range clients {
+			_ = c.Close()
+		}
+	}
+	b, isBerth := s.(*berth)
+	for i := 0; isBerth && i < *fleet; i++ {
+		own := *b
+		if err := own.connect(ctx); err != nil {
+			return nil, leave, err
+		}
+		clients = append(clients, own.client)
+		m, err := own.join(ctx, 4+i) // m1 to m3 are processes
+		if err != nil {
+			return nil, leave, err
+		}
+		members = append(members, m)
+	}
+	return members, leave, nil
+}
+
+// countLostLeases waits until a lease from before the failover would have ended.
+func countLostLeases(members []*lookupclient.Member) (lost int) {
+	time.Sleep(defaultLease)
+	for _, m := range members {
+		lost += int(m.State().Lost)
+	}
+	return lost
 }
 
 // measureOutage makes the leader fail under write load, and returns the time until a Place succeeds

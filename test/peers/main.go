@@ -25,6 +25,8 @@ var (
 	built   = flag.String("built", "", "directory with the binaries berth, etcd and "+memberProgram)
 	earlier = flag.String("earlier", "", "another berth binary, for the servers and members of the system "+earlierName+
 		"; a "+memberProgram+" in its directory is used too")
+	withTLS = flag.Bool("tls", false, "use TLS for berth, with -growth, -overload or -operations failover")
+	fleet   = flag.Int("fleet", 0, "with -operations failover, the number of further members of berth, each with its own client")
 )
 
 func main() {

@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
@@ -29,6 +30,14 @@ type variant struct {
 	hasAgent  bool     // it runs behind berth agent
 	strategy  string   // of its kind, unless that is the default
 	balancing string   // the configuration of HAProxy, if it runs behind one
+	hasNoTLS  bool     // between its processes, although it is for production
+	linger    time.Duration
+}
+
+// hasPeerPort reports whether the processes reach each other at a second port, with TLS.
+func (v variant) hasPeerPort() bool {
+	isForProduction := v.hasAgent || slices.Contains([]string{"production", "hand-over", "hints"}, v.argument)
+	return isForProduction && *usesTLS && !v.hasNoTLS
 }
 
 var (
@@ -69,6 +78,7 @@ type deployment struct {
 type instance struct {
 	*proctest.Process
 	address string
+	peer    string // the address that its member advertises
 	admin   string // has /readyz, at least behind a balancer
 }
 
@@ -85,7 +95,7 @@ func (s *site) deployFleet(b testing.TB, v variant, processes int) *deployment {
 	d.instances = make([]atomic.Pointer[instance], processes)
 	d.lab.Servers = s.servers
 	if v.strategy != "" {
-		d.lab.Run("kind", "set", v.name, "--strategy", v.strategy)
+		d.run("kind", "set", v.name, "--strategy", v.strategy)
 	}
 	b.Cleanup(d.stop)
 	for i := range d.instances {
@@ -100,6 +110,11 @@ func (s *site) deployFleet(b testing.TB, v variant, processes int) *deployment {
 		d.balancer = d.startBalancer()
 	}
 	return d
+}
+
+// run runs a command of berth, and returns its output.
+func (d *deployment) run(args ...string) string {
+	return d.lab.Run(append(args, d.site.tlsFlags...)...)
 }
 
 // start starts a process, and waits until it serves.
@@ -125,13 +140,18 @@ func (d *deployment) newInstance() *instance {
 		return d.newAgent(name)
 	}
 	p := &instance{address: d.lab.Address()}
-	var flags []string
+	p.peer = p.address
+	flags := append([]string{"-linger", d.linger.String()}, d.site.tlsFlags...)
+	if d.hasPeerPort() {
+		p.peer = d.lab.Address()
+		flags = append(flags, "-peer", p.peer)
+	}
 	switch {
 	case d.argument == rowLock.argument:
 		p.admin = p.address
 	case d.balancing != "":
 		p.admin = d.lab.Address()
-		flags = []string{"-admin", p.admin, "-delay", delayBehindBalancer.String()}
+		flags = append(flags, "-admin", p.admin, "-delay", delayBehindBalancer.String())
 	}
 	p.Process = d.lab.Command(name, d.command(p.address, flags...)...)
 	return p
@@ -142,9 +162,15 @@ func (d *deployment) newAgent(name string) *instance {
 	if d.balancing != "" {
 		flags = []string{"--shutdown-delay", delayBehindBalancer.String(), "--owner-hints"}
 	}
+	flags = append(flags, "--route="+d.name+"=/{key}", "--linger", d.linger.String())
+	var peer string
+	if d.hasPeerPort() {
+		peer = d.lab.Address()
+		flags = slices.Concat(flags, d.site.tlsFlags, []string{"--peer-listen", peer})
+	}
 	command := func(port string) []string { return d.command("127.0.0.1:" + port) }
-	agent := d.lab.NewAgent(name, command, append(flags, "--route="+d.name+"=/{key}")...)
-	return &instance{agent.Process, agent.Listen, agent.Admin}
+	agent := d.lab.NewAgent(name, command, flags...)
+	return &instance{Process: agent.Process, address: agent.Listen, peer: cmp.Or(peer, agent.Listen), admin: agent.Admin}
 }
 
 func (d *deployment) command(address string, flags ...string) []string {

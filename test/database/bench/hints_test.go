@@ -103,9 +103,9 @@ func (d *deployment) restart(p *instance, stop func(*instance)) {
 }
 
 func (d *deployment) ownerOfFirstKey() *instance {
-	row := d.lab.Run("place", d.name+"/0")
+	row := d.run("place", d.name+"/0")
 	for i := range d.instances {
-		if p := d.instances[i].Load(); strings.Contains(row, p.address) {
+		if p := d.instances[i].Load(); strings.Contains(row, p.peer) {
 			return p
 		}
 	}
@@ -121,7 +121,7 @@ func (d *deployment) moveFirstKey() {
 	}
 	member := next.Name
 	if !d.hasAgent {
-		member = "127.0.0.1-" + proctest.Port(next.address)
+		member = "127.0.0.1-" + proctest.Port(next.peer)
 	}
-	d.lab.Run("move", d.name+"/0", "--to", member)
+	d.run("move", d.name+"/0", "--to", member)
 }

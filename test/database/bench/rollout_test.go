@@ -21,12 +21,12 @@ import (
 var (
 	rounds      = flag.Int("rounds", 5, "paired rounds of BenchmarkRollout")
 	rolloutKeys = flag.Int("rollout-keys", 9000, "number of keys in BenchmarkRollout")
-	rolloutRate = flag.Float64("rate", 0, "writes a second in BenchmarkRollout; by default, as many as leave the processors 20% idle")
+	rolloutRate = flag.Float64("rate", 0, "writes a second in BenchmarkRollout; by default, as many as leave the processors 25% idle")
 )
 
 const (
 	rolloutProcesses = 5
-	busyTarget       = 80 // percent of the processors' time
+	busyTarget       = 75 // percent of the processors' time
 	// The load runs for leadTime before a rollout. All but its first second count for the processors' load.
 	leadTime = 3 * time.Second
 	// stepMin keeps the rollouts about equally long, so that their percentiles can be compared.
@@ -50,11 +50,13 @@ type rolloutResult struct {
 
 // BenchmarkRollout replaces each process of a service under an open load. Run it with -benchtime 1x.
 func BenchmarkRollout(b *testing.B) {
-	s := newSite(b, slowSyncs, *lease, release0100)
+	s := newSite(b, slowSyncs, *lease, release0110)
 	rate := *rolloutRate
 	b.Run("steady", func(b *testing.B) { rate = compareRollouts(b, s, rate) })
+	b.Run("stall", func(b *testing.B) { measureStalls(b, s, rate) })
 	b.Run("limit", func(b *testing.B) { findRolloutLimits(b, s, rate) })
 	b.Run("warm", func(b *testing.B) { compareWarmRates(b, s) })
+	b.Run("linger", func(b *testing.B) { compareLingers(b, s) })
 }
 
 // rollouts is a service that goes through a series of rollouts, in pairs.
@@ -115,6 +117,7 @@ func compareRollouts(b *testing.B, s *site, rate float64) float64 {
 		b.ReportMetric(median(busy), v.argument+"-%busy")
 		b.ReportMetric(median(slow), v.argument+"-slow")
 		b.ReportMetric(median(p99), v.argument+"-p99-s")
+		b.ReportMetric(slices.Max(p99), v.argument+"-worst-p99-s")
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(r.rate, "writes/s")
@@ -136,30 +139,6 @@ func findRolloutLimits(b *testing.B, s *site, rate float64) {
 		}
 	}
 	b.ReportMetric(0, "ns/op")
-}
-
-// compareWarmRates reports the median of the paired ratios to 0.10.0, in closed loops.
-func compareWarmRates(b *testing.B, s *site) {
-	measure := func(v variant) *measurement {
-		return newMeasurement(b, s.deployFleet(b, v, rolloutProcesses), warmKeys)
-	}
-	released := measure(variant{name: "v0.10.0", argument: "production", release: release0100})
-	all := []*measurement{released, measure(production), measure(variant{name: "hand-over", argument: "hand-over"})}
-	ratios := map[*measurement][]float64{}
-	for range 2**rounds - 1 {
-		rates := map[*measurement]float64{}
-		for _, m := range shuffled(all...) {
-			rates[m] = m.rate(b, 2**roundLength)
-		}
-		fmt.Printf("0.10.0: %.0f/s, production: %.0f/s, hand-over: %.0f/s\n", rates[all[0]], rates[all[1]], rates[all[2]])
-		for _, m := range all[1:] {
-			ratios[m] = append(ratios[m], rates[m]/rates[released])
-		}
-	}
-	b.ReportMetric(0, "ns/op")
-	for m, list := range ratios {
-		b.ReportMetric(median(list), m.service.name+"/"+released.service.name)
-	}
 }
 
 // calibrate finds the rate at which the processors reach busyTarget.

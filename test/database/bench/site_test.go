@@ -24,6 +24,8 @@ import (
 var (
 	role  = flag.String("role", "", "set by package slowdisk for its own process")
 	lease = flag.Duration("lease", 30*time.Second, "the members' lease")
+	// The variants that are not for production still reach each other without TLS.
+	usesTLS = flag.Bool("tls", true, "use TLS for the cluster, and between the processes of production and between agents")
 )
 
 func TestMain(m *testing.M) {
@@ -49,7 +51,7 @@ type release struct {
 var (
 	release070  = &release{"b74ae19b", "test/fence", []string{"current.go", "hints.go", "latest.go"}}
 	release090  = &release{"5da64c4f", "test/database", []string{"hints.go", "latest.go"}}
-	release0100 = &release{"e24221fa", "test/database", []string{"latest.go"}}
+	release0110 = &release{"65a50d6c", "test/database", nil}
 )
 
 type syncSpeed int
@@ -64,6 +66,7 @@ type site struct {
 	database string
 	db       *sql.DB
 	servers  []string
+	tlsFlags []string            // for all processes of berth; nil without TLS
 	programs map[*release]string // the paths of the application; nil stands for this tree
 }
 
@@ -80,7 +83,10 @@ func newSite(b testing.TB, speed syncSpeed, lease time.Duration, releases ...*re
 	}
 	s.database = proctest.StartPostgres(b, "fsync=on", "max_connections=900")
 	lab := proctest.New(b)
-	for _, server := range lab.NewServers(3, "--member-ttl="+lease.String()) {
+	if *usesTLS {
+		s.tlsFlags = lab.IssueForAll()
+	}
+	for _, server := range lab.NewServers(3, append([]string{"--member-ttl=" + lease.String()}, s.tlsFlags...)...) {
 		lab.Must(server.StartOnThisThread())
 	}
 	s.servers = lab.Servers

@@ -25,13 +25,17 @@ func serveBatch(p process) error {
 	return newService(p, lookupclient.Kind{}, carts, carts.Batch).Run(context.Background())
 }
 
+func (p process) clientConfig() lookupclient.Config {
+	return lookupclient.Config{Servers: p.servers, TLS: lookupclient.TLSFiles{Cert: *tlsCert, Key: *tlsKey, CA: *tlsCA}}
+}
+
 // writeFunc is the method Update or Batch.
 type writeFunc func(context.Context, *lookupclient.Activation, func(*cart) error) (cart, error)
 
 func newService(p process, limits lookupclient.Kind, carts *lookupclient.State[cart], write writeFunc) *service.Service {
-	s := &service.Service{Listen: p.address, AdminListen: *admin, ShutdownDelay: *delay}
-	s.Client.Servers = p.servers
-	s.Member.RunDir = *runDir
+	s := &service.Service{Listen: p.address, PeerListen: *peer, AdminListen: *admin, ShutdownDelay: *delay}
+	s.Client = p.clientConfig()
+	s.Member.RunDir, s.Member.Linger = *runDir, *linger
 	s.Host(*kind, carts.Kind(limits))
 	s.Handle("POST /{key}", *kind, func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
 		c, err := write(r.Context(), a, func(c *cart) error { c.change(r); return nil })

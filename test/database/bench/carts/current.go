@@ -36,7 +36,7 @@ func serveOnce(p process) error {
 		return err
 	}
 	s := &service.Service{Listen: p.address}
-	s.Client.Servers = p.servers
+	s.Client = p.clientConfig()
 	s.Host(*kind, carts.Kind(lookupclient.Kind{}))
 	s.Handle("POST /{key}", *kind, func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
 		count, err := once.Batch(r.Context(), a, "user", rand.Text(), r.URL.RawQuery, func(v *value) (int, error) {

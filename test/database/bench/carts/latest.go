@@ -37,7 +37,7 @@ func serveWithHandOver(p process) error {
 func serveFromMemory(p process) error {
 	p.db.SetMaxOpenConns(16)
 	s := &service.Service{Listen: p.address, ShutdownDelay: *delay}
-	s.Client.Servers = p.servers
+	s.Client = p.clientConfig()
 	s.Member.HandOver = handOver
 	s.Host(*kind, lookupclient.Kind{
 		Serial: true,

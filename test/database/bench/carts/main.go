@@ -2,9 +2,9 @@
 //
 //	carts [FLAG]... VARIANT ADDRESS DATABASE [SERVER]...
 //
-// Each variant serves POST and GET at /KEY?ITEMS, and responds with the cart's count. Without
-// latest.go, the program also builds against 0.10.0; without hints.go too, against 0.9.0; and without
-// current.go as well, against 0.7.0.
+// Each variant serves POST and GET at /KEY?ITEMS, and responds with the cart's count. The program
+// also builds against 0.11.0; without latest.go and hints.go, against 0.9.0; and without current.go
+// as well, against 0.7.0.
 package main
 
 import (
@@ -27,6 +27,11 @@ var (
 	runDir   = flag.String("run-dir", "", "run directory of the member")
 	admin    = flag.String("admin", "", "address of a member's /readyz")
 	delay    = flag.Duration("delay", time.Second, "a member's ShutdownDelay")
+	linger   = flag.Duration("linger", 0, "a member's Linger")
+	peer     = flag.String("peer", "", "a member's PeerListen, which then uses its TLS files")
+	tlsCert  = flag.String("tls-cert", "", "a member's certificate")
+	tlsKey   = flag.String("tls-key", "", "a member's key")
+	tlsCA    = flag.String("tls-ca", "", "the CA of the cluster")
 	profiles = flag.String("profiles", "", "directory for a CPU profile, which a graceful stop completes")
 )
 
