@@ -87,14 +87,17 @@ func search(s *store) []string {
 	written.write()
 	moved.write()
 	moved.startMove(0)
+	full := budget{requests: 3, faults: 1, changes: 2}
+	afterMove := full
+	afterMove.changes--
 	x := &searcher{seed: maphash.MakeSeed(), visited: map[uint64]budget{}}
 	for _, start := range []struct {
 		text string
 		state
 	}{
-		{"the key is new", state{newSystem(s, 0), budget{3, 1, 2}}},
-		{"the key has a write", state{written.system, budget{3, 1, 2}}},
-		{"the key has a write, and moves", state{moved.system, budget{3, 1, 1}}},
+		{"the key is new", state{newSystem(s, 0), full}},
+		{"the key has a write", state{written.system, full}},
+		{"the key has a write, and moves", state{moved.system, afterMove}},
 	} {
 		if story := x.visit(&start.state); story != nil {
 			return slices.Insert(story, 0, start.text)
