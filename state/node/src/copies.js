@@ -3,6 +3,8 @@
 /** @import { Owner } from "./owner.js" */
 /** @import { Copy } from "./table.js" */
 
+// V8 lets its heap grow to about four times the live data, and each small copy is several objects.
+const KEYS_MAX = 20_000;
 const BYTES_MAX = 32 << 20;
 const ENTRY_BYTES = 300; // for the objects around the two strings
 
@@ -40,7 +42,8 @@ export class Copies {
    */
   put({ identity }, copy) {
     const bytes = sizeOf(identity, copy);
-    if (this.#youngBytes + bytes > BYTES_MAX / 2) {
+    const isFull = this.#young.size >= KEYS_MAX / 2 || this.#youngBytes + bytes > BYTES_MAX / 2;
+    if (isFull) {
       this.#old = this.#young;
       this.#young = new Map();
       this.#youngBytes = 0;

@@ -1,0 +1,43 @@
+package state
+
+import (
+	"flag"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
+)
+
+var memoryOnPostgres = flag.Bool("memory-on-postgres", false, "TestMemory uses a real database, which takes many minutes")
+
+// A process that has changed a million keys has under 100 MiB more than at its start. The short form
+// takes one class, and just enough keys to exceed that if no copy were dropped.
+func TestMemory(t *testing.T) {
+	t.Parallel()
+	keys, classes := 1_000_000, []drivers{pg, psycopg2, asyncpg}
+	if !longtest.Full() {
+		sample := testseed.Get(t) % 3
+		keys, classes = 400_000, classes[sample:sample+1]
+	}
+	for _, driver := range classes {
+		t.Run(driverNames[driver], func(t *testing.T) {
+			t.Parallel()
+			args := []string{fmt.Sprint(keys), driverNames[driver]}
+			if *memoryOnPostgres {
+				args = append(args, "postgres://test@/postgres?host="+filepath.Dir(startPostgres(t).socket))
+			}
+			p := original.script(proctest.New(t), driver, "memory", args...).Start()
+			<-p.Done()
+			grown, err := strconv.Atoi(strings.TrimSpace(p.Log()))
+			if err != nil || grown >= 100 {
+				t.Errorf("got %q, want under 100 MiB", p.Log())
+			}
+			t.Logf("%d keys have taken %d MiB", keys, grown)
+		})
+	}
+}
