@@ -1,0 +1,146 @@
+package bench
+
+import (
+	"database/sql"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	_ "github.com/lib/pq"
+
+	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/testing/slowdisk"
+)
+
+var role = flag.String("role", "", "set by package slowdisk for its own process")
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if *role != slowdisk.Role {
+		m.Run()
+	} else if err := slowdisk.Serve(int32(syscall.Stdin)); err != nil {
+		log.Fatal(err)
+	}
+}
+
+const instances = 3
+
+// site is PostgreSQL and berth's servers, whose syncs take 2 ms.
+type site struct {
+	lab *proctest.Lab
+	db  *sql.DB
+	url string
+}
+
+func newSite(b *testing.B) *site {
+	l := proctest.New(b)
+	s := &site{lab: l}
+	servers := l.NewServers(3, "--member-ttl=30s")
+	for _, server := range servers {
+		server.Cmd.Args = append(server.Cmd.Args, s.issue(server.Name, "--host=127.0.0.1")...)
+	}
+
+	runtime.LockOSThread() // for ever, because only this thread's children get the slow disk
+	delayer, err := slowdisk.Start()
+	l.Must(err)
+	b.Cleanup(func() { _ = delayer.Kill() })
+	source := proctest.StartPostgres(b, "fsync=on", "max_connections=300")
+	for _, server := range servers {
+		l.Must(server.StartOnThisThread())
+	}
+
+	s.url = "postgres://test@/postgres?" + strings.Fields(source)[0] // host=DIRECTORY
+	s.db, err = sql.Open("postgres", source)
+	l.Must(err)
+	b.Cleanup(func() { _ = s.db.Close() })
+	_, err = s.db.Exec(`CREATE TABLE documents (identity text COLLATE "C" PRIMARY KEY, value text)`)
+	l.Must(err)
+	return s
+}
+
+// issue issues a certificate, and returns its flags.
+func (s *site) issue(name string, flags ...string) []string {
+	if p := s.lab.Berth("certs", append([]string{"certs", name}, flags...)...).Start(); p.Status() != 0 {
+		s.lab.T.Fatalf("berth certs: %s", p.Log())
+	}
+	prefix := s.lab.Path("certs/")
+	return []string{"--tls-cert", prefix + "/" + name + ".crt", "--tls-key", prefix + "/" + name + ".key", "--tls-ca", prefix + "/ca.crt"}
+}
+
+// storedWrites returns the sum of the counts of the carts whose key contains a text.
+func (s *site) storedWrites(text string) (sum int64) {
+	const query = `SELECT coalesce(sum((value::json ->> 'count')::bigint), 0)
+		FROM (SELECT identity, value FROM documents UNION ALL SELECT identity, value FROM berth_state) AS carts
+		WHERE strpos(identity, $1) > 0`
+	s.lab.Must(s.db.QueryRow(query, text).Scan(&sum))
+	return sum
+}
+
+// framework is one of the two services.
+type framework struct {
+	name    string // also its kind
+	program []string
+}
+
+func (f framework) command(storage, port, url string) []string {
+	pythonPath := "PYTHONPATH=" + proctest.RepoPath("state/python") + ":" + os.Getenv("PYTHONPATH")
+	return slices.Concat([]string{"env", "NODE_ENV=production", "PYTHONDONTWRITEBYTECODE=1", pythonPath}, f.program, []string{storage, port, url})
+}
+
+// startStateless starts the instances that lock the row, and returns their addresses.
+func (s *site) startStateless(l *proctest.Lab, f framework) (addresses []string) {
+	for i := range instances {
+		addresses = append(addresses, l.Address())
+		l.Command(fmt.Sprint("stateless-", i), f.command("row-lock", proctest.Port(addresses[i]), s.url)...).Start()
+	}
+	for _, address := range addresses {
+		l.AwaitListener("tcp", address)
+	}
+	return addresses
+}
+
+// startAgents starts the instances on berth, with TLS between their agents, and returns their addresses.
+func (s *site) startAgents(l *proctest.Lab, f framework) (addresses []string) {
+	l.Servers = s.lab.Servers
+	flags := append(s.issue(f.name, "--role=member"), "--route", f.name+"=/carts/{key}", "--owner-hints")
+	service := func(port string) []string { return f.command("berth", port, s.url) }
+	for i := range instances {
+		agent := l.NewAgent(fmt.Sprint(f.name, "-", i), service, append(flags, "--peer-listen", l.Address())...)
+		agent.Start()
+		agent.AwaitReady()
+		addresses = append(addresses, agent.Listen)
+	}
+	return addresses
+}
+
+// The configurations of HAProxy that the manual recommends.
+const (
+	roundRobin   = "examples/wallet/deploy/haproxy.cfg"
+	learnsOwners = "examples/wallet/deploy/haproxy-owners.cfg"
+)
+
+// ownLines are the lines of a configuration that have addresses, or check them.
+var ownLines = regexp.MustCompile(`(?m)^ +(bind|server|default-server) .*\n`)
+
+// startBalancer starts HAProxy in front of some instances, and returns its address.
+func startBalancer(l *proctest.Lab, sample string, servers []string) []string {
+	text, err := os.ReadFile(proctest.RepoPath(sample))
+	l.Must(err)
+	address := l.Address()
+	config := "global\n    maxconn 1000\n" + ownLines.ReplaceAllString(string(text), "") + "    bind " + address + "\n"
+	for i, server := range servers {
+		config += fmt.Sprintf("    server s%d %s\n", i, server)
+	}
+	name := "haproxy-" + proctest.Port(address)
+	l.Must(os.WriteFile(l.Path(name+".cfg"), []byte(config), 0o600))
+	l.Command(name, "/usr/sbin/haproxy", "-db", "-f", name+".cfg").Start()
+	l.AwaitListener("tcp", address)
+	return []string{address}
+}
