@@ -19,7 +19,7 @@ export interface Options {
 /**
  * A State keeps one JSON value for each key of a service behind berth agent.
  *
- * The calls for a key end in the order in which they were made. They reject with a {@link StateError}
+ * The calls for a key complete in the order in which they were made. They reject with a {@link StateError}
  * if the database fails or the key has moved, and with a TypeError after a misuse.
  */
 export class State<T extends object> {

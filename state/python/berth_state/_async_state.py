@@ -20,7 +20,7 @@ T = TypeVar("T")
 class AsyncState(Generic[T]):
     """Keeps one JSON value for each key, for a service with asyncio, such as FastAPI.
 
-    The calls for a key end in the order in which they were made. They raise StateError if the
+    The calls for a key complete in the order of their start. They raise StateError if the
     database fails or the key has moved, and TypeError after a misuse.
     """
 

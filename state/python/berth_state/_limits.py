@@ -1,4 +1,4 @@
-"""The limits, which are the same as in the library for Node.js."""
+"""The limits. docs/limits.md lists them for both languages."""
 
 # As in Go's sqlstate, which could not load a larger value.
 VALUE_BYTES_MAX = 1 << 20

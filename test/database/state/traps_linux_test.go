@@ -70,6 +70,7 @@ var traps = []trap{
 	{"map", node, fails("addMap", cannotStore)},
 	{"instance", all, fails("addInstance", cannotStore)},
 	{"nan", all, fails("addNaN", cannotStore)},
+	{"infinity", all, fails("addInfinity", cannotStore)},
 	{"function", all, fails("addFunction", cannotStore)},
 	{"integer-key", anyPython, fails("addIntegerKey", cannotStore)},
 	{"unsafe-integer", node, fails("addUnsafeInteger", cannotStore)},

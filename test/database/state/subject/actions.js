@@ -83,6 +83,7 @@ export const actions = {
   addMap: (order) => add(order, new Map([[1, 2]])),
   addInstance: (order) => add(order, new (class Item {})()),
   addNaN: (order) => add(order, NaN),
+  addInfinity: (order) => add(order, Infinity),
   addFunction: (order) => add(order, () => {}),
   addUnsafeInteger: (order) => add(order, 2 ** 53),
   addUndefined: (order) => add(order, undefined),

@@ -167,6 +167,7 @@ ACTIONS: dict[str, Callable[[Order], Any]] = {
     "addSet": lambda order: add(order, {1}),
     "addInstance": lambda order: add(order, object()),
     "addNaN": lambda order: add(order, float("nan")),
+    "addInfinity": lambda order: add(order, float("inf")),
     "addFunction": lambda order: add(order, print),
     "addIntegerKey": lambda order: add(order, {7: "seven"}),
     # Wrong arguments.
