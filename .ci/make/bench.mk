@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: bench bench-agent bench-app bench-alarms bench-events bench10m churn peers bench-incidents growth
+.PHONY: bench bench-agent bench-app bench-state bench-alarms bench-events bench10m churn peers bench-incidents growth
 
 bench: ## Benchmarks: run all benchmarks
 	$(GO) test -run '^$$' -bench . -timeout 60m ./...
@@ -13,6 +13,10 @@ bench-agent: ## Benchmarks: compare berth agent with its last release, Go's reve
 bench-app: databases ## Benchmarks: compare an application on berth with stateless services and 0.7.0, also through deployments and overload: about 50 minutes, root, Linux
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench App -benchtime 9x -timeout 1h ./bench
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'Events|Rollout' -benchtime 1x -timeout 1h ./bench
+
+bench-state: statetools ## Benchmarks: compare Express and FastAPI on berth-state with stateless services: about five minutes, Linux
+	@$(INSTALL) balancers uvloop
+	$(GO) -C $(DRIVERS) test -run '^$$' -bench State -benchtime 3x -timeout 1h ./state/bench
 
 bench-alarms: ## Benchmarks: measure how late alarms are, 100,000 that are due together, and a million that wait: about 90 seconds
 	$(GO) test -p 1 -run '^$$' -bench Alarms_ ./raftnode ./raftnode/internal/leader/alarms

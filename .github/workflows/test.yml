@@ -1,4 +1,4 @@
-# The checks that need no root. .ci/run has all that guard main.
+# The checks that a hosted runner can make. .ci/run has all that guard main.
 name: test
 
 on:
@@ -35,6 +35,18 @@ jobs:
           go-version: "1.26"
           cache-dependency-path: "**/go.sum"
       - run: make test-protoactor
+
+  state: # the libraries for Node.js and Python, on PostgreSQL and MariaDB
+    runs-on: ubuntu-latest
+    container: golang:1.26-bookworm # make installs the databases and the drivers from Debian
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: "20"
+      - run: git config --global --add safe.directory "$PWD"
+      - run: make test-state
 
   vulnerabilities:
     runs-on: ubuntu-latest
