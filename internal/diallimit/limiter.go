@@ -67,7 +67,7 @@ func (l *Limiter) queueOf(address string) *queue {
 	}
 	// An expired queue still serves the dials that are in it.
 	maps.DeleteFunc(l.queues, func(_ string, q *queue) bool { return q.hasExpired() })
-	q := &queue{created: time.Now(), running: map[*call]bool{}}
+	q := &queue{created: time.Now(), limit: limitMin, running: map[*call]bool{}}
 	l.queues[address] = q
 	return q
 }

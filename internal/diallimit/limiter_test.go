@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
-	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -23,7 +23,8 @@ type peer struct {
 	calls sync.WaitGroup
 
 	mu                        sync.Mutex
-	takes                     time.Duration // for the dials that begin now
+	takes                     time.Duration        // for the dials that begin now
+	delay                     func() time.Duration // adds to takes, unless it is nil
 	err                       error
 	dials, running, mostDials int // mostDials is the highest value of running
 	failed                    int // calls of the limiter
@@ -31,7 +32,6 @@ type peer struct {
 }
 
 func withPeer(t *testing.T, takes time.Duration, test func(*testing.T, *peer)) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	synctest.Test(t, func(t *testing.T) {
 		p := &peer{takes: takes}
 		p.Limiter = New(p.connect)
@@ -42,6 +42,9 @@ func withPeer(t *testing.T, takes time.Duration, test func(*testing.T, *peer)) {
 func (p *peer) connect(ctx context.Context, _ string) (net.Conn, error) {
 	p.mu.Lock()
 	takes, err := p.takes, p.err
+	if p.delay != nil {
+		takes += p.delay()
+	}
 	p.dials++
 	p.running++
 	p.mostDials = max(p.mostDials, p.running)
@@ -91,17 +94,42 @@ func TestDial_OverloadDoesNotRaiseTheLimit(t *testing.T) {
 		p.calls.Wait()
 		p.set(100*time.Millisecond, nil)
 		p.request(t.Context(), 100)
-		if p.want(t, 0, time.Minute); p.mostDials != runningMin {
-			t.Errorf("got %d dials at a time, want %d", p.mostDials, runningMin)
+		if p.want(t, 0, time.Minute); p.mostDials != limitMin {
+			t.Errorf("got %d dials at a time, want %d", p.mostDials, limitMin)
 		}
 	})
 }
 
-// Two processors need half a second for 1,000 handshakes. Four dials at a time would need 15s.
+// On a machine without idle time, a new peer's first dials are slow too.
+func TestDial_BusyMachineIsNoDistantPeer(t *testing.T) {
+	withPeer(t, 0, func(t *testing.T, p *peer) {
+		random := rand.New(rand.NewPCG(1, 2))
+		p.delay = func() time.Duration { return time.Duration(20+random.IntN(200)) * time.Millisecond }
+		p.request(t.Context(), 1000)
+		if p.want(t, 0, time.Minute); p.mostDials > 3*limitMin {
+			t.Errorf("got %d dials at a time, want at most %d", p.mostDials, 3*limitMin)
+		}
+	})
+}
+
+func TestDial_CalmTimesDoNotRaiseTheLimit(t *testing.T) {
+	withPeer(t, time.Millisecond, func(t *testing.T, p *peer) {
+		for range 100 {
+			p.request(t.Context(), 1)
+			p.calls.Wait()
+		}
+		if p.request(t.Context(), 100); p.running != limitMin {
+			t.Errorf("got %d dials at a time, want %d", p.running, limitMin)
+		}
+		p.calls.Wait()
+	})
+}
+
+// Four dials at a time would need 15s.
 func TestDial_DistantPeer(t *testing.T) {
 	withPeer(t, 60*time.Millisecond, func(t *testing.T, p *peer) {
 		p.request(t.Context(), 1000)
-		p.want(t, 0, 600*time.Millisecond)
+		p.want(t, 0, 400*time.Millisecond)
 	})
 }
 
@@ -118,15 +146,15 @@ func TestDial_DropsWhatIsNotNeeded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPeer(t, time.Millisecond, func(t *testing.T, p *peer) {
-				p.request(t.Context(), runningMin)
+				p.request(t.Context(), limitMin)
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				var d Demand
 				d.OnGetConn()
 				p.request(context.WithoutCancel(d.Attach(ctx)), 1) // as net/http does
 				tt.then(&d, cancel)
-				if p.calls.Wait(); p.dials-runningMin != tt.wantDials {
-					t.Errorf("got %d dials for the request, want %d", p.dials-runningMin, tt.wantDials)
+				if p.calls.Wait(); p.dials-limitMin != tt.wantDials {
+					t.Errorf("got %d dials for the request, want %d", p.dials-limitMin, tt.wantDials)
 				}
 			})
 		})
@@ -150,7 +178,7 @@ func TestDial_LostPeerFailsAllInTime(t *testing.T) {
 func TestDial_HangingHandshakesHideNothing(t *testing.T) {
 	hang := func(t *testing.T, p *peer) {
 		p.set(10*time.Second, os.ErrDeadlineExceeded)
-		for range runningMin {
+		for range limitMin {
 			go p.Dial(t.Context(), "tcp", "peer:1")
 		}
 		synctest.Wait()
@@ -186,10 +214,10 @@ func TestDial_OneFailureAmongSuccessesFailsNoOther(t *testing.T) {
 func TestDial_CanceledCallsFailNoOther(t *testing.T) {
 	withPeer(t, 100*time.Millisecond, func(t *testing.T, p *peer) {
 		ctx, cancel := context.WithCancel(t.Context())
-		p.request(ctx, 2*runningMin) // half of them run
-		p.request(t.Context(), runningMin)
+		p.request(ctx, 2*limitMin) // half of them run
+		p.request(t.Context(), limitMin)
 		cancel()
-		p.want(t, 2*runningMin, 100*time.Millisecond)
+		p.want(t, 2*limitMin, 100*time.Millisecond)
 	})
 }
 

@@ -4,16 +4,13 @@ import (
 	"container/list"
 	"context"
 	"errors"
-	"runtime"
 	"sync"
 	"time"
 )
 
 const (
-	// runningMin is the limit for a near peer. A few dials keep a processor busy.
-	runningMin = 4
-	// handshakeCost is roughly the CPU time of one handshake.
-	handshakeCost = time.Millisecond
+	// limitMin is the limit at first, and while CPU time is short. A few dials keep a processor busy.
+	limitMin = 4
 	// stallTime is how long a queue may stand still before one more dial starts. The running dials may hang
 	// on a machine that has since been lost or replaced, and only a new one finds that out.
 	stallTime = 250 * time.Millisecond
@@ -26,6 +23,7 @@ type queue struct {
 	created time.Time
 
 	mu          sync.Mutex
+	limit       int // of the running dials
 	running     map[*call]bool
 	waiting     list.List     // of *call, oldest first
 	stall       *time.Timer   // runs while dials wait
@@ -41,16 +39,6 @@ type call struct {
 }
 
 func (q *queue) hasExpired() bool { return time.Since(q.created) >= queueLifetime }
-
-// limit returns how many dials may run. The caller holds mu.
-//
-// A dial to a distant peer mostly waits for the network, so it takes more of them to use the processors.
-// For example, if the fastest dial took 60ms, two processors can run 120. Only the fastest counts,
-// because a lack of CPU time makes dials slow too.
-func (q *queue) limit() int {
-	perProcessor := int(q.fastest / handshakeCost)
-	return max(runningMin, perProcessor*runtime.GOMAXPROCS(0))
-}
 
 // awaitTurn returns nil once a dial may start. The caller must then report how it ends.
 func (q *queue) awaitTurn(ctx context.Context, c *call) error {
@@ -82,16 +70,33 @@ func (q *queue) onSuccess(c *call, began time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.succeededAt = time.Now()
-	if took := q.succeededAt.Sub(began); q.fastest == 0 || took < q.fastest {
+	q.adaptLimit(q.succeededAt.Sub(began))
+	q.end(c)
+}
+
+// adaptLimit makes the limit bind on CPU time, and not on distance. The caller holds mu.
+//
+// Dials to a distant peer mostly wait for the network, so they all take about as long as the fastest, however
+// many run. The limit then triples with each round: 4, 12, 36 and so on. Dials that wait for a processor,
+// here or at the peer, take much longer than the fastest, and bring it down again.
+//
+// The fastest time alone would not do: on a busy machine, even that is as long as for a distant peer.
+func (q *queue) adaptLimit(took time.Duration) {
+	if q.fastest == 0 || took < q.fastest {
 		q.fastest = took
 	}
-	q.passTurnOn(c)
+	switch {
+	case took > q.fastest*3/2:
+		q.limit = max(limitMin, q.limit-1)
+	case q.waiting.Len() > 0: // otherwise calm times would raise it for the next backlog
+		q.limit += 2
+	}
 }
 
 func (q *queue) onCancel(c *call) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.passTurnOn(c)
+	q.end(c)
 }
 
 // onFailure also fails the other dials, if the peer seems to be lost. They would otherwise time out a
@@ -109,7 +114,7 @@ func (q *queue) onFailure(c *call, began time.Time, err error) {
 			other.abort(err)
 		}
 	}
-	q.passTurnOn(c)
+	q.end(c)
 }
 
 func (q *queue) onStall() {
@@ -118,16 +123,14 @@ func (q *queue) onStall() {
 	q.startNext()
 }
 
-// passTurnOn replaces a dial that has ended. It does so even above the limit, because the other running
-// dials may hang. It needs mu, as do the following methods.
-func (q *queue) passTurnOn(c *call) {
+// end passes the turn of a dial on. It needs mu, as do the following methods.
+func (q *queue) end(c *call) {
 	delete(q.running, c)
-	q.startNext()
 	q.startWithinLimit()
 }
 
 func (q *queue) startWithinLimit() {
-	for q.waiting.Len() > 0 && len(q.running) < q.limit() {
+	for q.waiting.Len() > 0 && len(q.running) < q.limit {
 		q.startNext()
 	}
 }

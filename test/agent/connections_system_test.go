@@ -53,7 +53,6 @@ func startAgentPair(t *testing.T, hasPeerPort, hasTLS bool) *agentPair {
 	}
 
 	p.gateway = p.NewAgent("gateway", nil, slices.Concat([]string{docRoute}, certificate)...)
-	p.gateway.Cmd.Env = append(p.gateway.Cmd.Env, "GOMAXPROCS=1")
 	p.gateway.Start()
 	p.gateway.AwaitReady()
 	p.Must(p.forward(t.Context()))

@@ -33,17 +33,9 @@ func (r *Relay) WantReuse(t *testing.T, send Send) {
 	}
 }
 
-// WantFewHandshakes checks that a backlog which one connection has served opens few others. The
-// forwarder must have GOMAXPROCS=1, because its limit grows with that.
+// WantFewHandshakes checks that a backlog which one connection has served opens few others.
 func (r *Relay) WantFewHandshakes(t *testing.T, send Send) {
 	t.Helper()
-	// The limit also grows with the fastest dial. On a busy machine, the first may be slow.
-	for range 20 {
-		r.closeConnections()
-		if err := send(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
 	before := r.accepted.Load()
 	r.connecting.Lock() // so that only the open connection can serve the backlog
 	r.serveBacklog(t, send, func() { time.Sleep(settleTime) })

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"runtime"
 	"testing"
 	"time"
 
@@ -142,7 +141,6 @@ func TestConnections_HandOver(t *testing.T) {
 }
 
 func TestConnections_Backlog(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	forEachLayout(t, func(t *testing.T, layout portLayout) {
 		p := newPeerPair(t, layout)
 		start(t, p.owner)
