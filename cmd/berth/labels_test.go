@@ -33,17 +33,18 @@ func TestDrainByLabel_CountsOnlyHealthyMembers(t *testing.T) {
 	})
 }
 
-func TestDrainByLabel_KeepsRate(t *testing.T) {
+func TestDrainByLabel_WarnsOfLiftedRate(t *testing.T) {
 	withStatusLab(t, nil, func(l *statusLab) {
 		_, stop := l.joinWithLabels("web-1", lookupclient.Kind{}, map[string]string{"zone": "a"})
 		defer stop()
 		const drain = "member drain --label zone=a --force -o json" + allServers
 		l.expect(drain+" --rate 7", 0, `"drainRate": 7`)
-		l.expect(drain, 0, `"drainRate": 7`, `"read"`)
-		l.expect(drain+" --rate 0", 0, "!drainRate")
+		l.expect(drain, 0, "!drainRate", "!warning")
 		l.expect(drain+" --rate 9", 0, `"drainRate": 9`)
-		l.expect("member undrain --label zone=a"+allServers, 0, " live ")
-		l.expect(drain, 0, "!drainRate")
+		const forPeople = "member drain --label zone=a --force" + allServers
+		l.expect(forPeople+" --rate 9", 0, "!warning")
+		l.expect(forPeople, 0, "warning: web-1 now drains without a limit", "--rate 9")
+		l.expect(forPeople, 0, "!warning")
 	})
 }
 

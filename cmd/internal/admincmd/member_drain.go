@@ -39,8 +39,8 @@ The drain survives leader changes and lasts until berth member undrain. It also 
 rejoins after a restart or a lost lease. To keep a member out, use berth member block.
 
 With --label, all drains start before the wait, so that identities do not move from one selected
-member to the next. A process that joins in the meantime is not drained. Without --rate, a member
-that already drains keeps its rate.
+member to the next. A process that joins in the meantime is not drained. A second drain replaces
+the rate of the first, so repeat --rate to keep it.
 
 With --wait, the member's state is printed after the wait, even if the wait times out.`
 	c.Example = `  berth member drain host-3
@@ -129,9 +129,23 @@ func (cmd *drainCmd) drainByLabel(ctx context.Context, c *lookupclient.Client) e
 	}
 	state, err := changeMembers(ctx, cmd.Timeout, targets, drain)
 	if err == nil {
+		cmd.warnOfLiftedRates(targets)
 		err = cmd.await(ctx, c, state)
 	}
 	return errors.Join(err, printChanged(cmd.App, state))
+}
+
+// warnOfLiftedRates names the running drains that lose their rate. Scripts rely on that to finish a slow drain,
+// but an operator who repeats the command may not expect it.
+func (cmd *drainCmd) warnOfLiftedRates(targets []*apiv1.Member) {
+	if cmd.off || cmd.hasRate || cmd.Printer.Format.IsJSON() {
+		return
+	}
+	for _, m := range targets {
+		if m.DrainRate > 0 {
+			cmd.Warn(fmt.Sprintf("%s now drains without a limit; to keep its rate, repeat --rate %d", m.Name, m.DrainRate))
+		}
+	}
 }
 
 // drainIncarnation starts or ends the drain of m. The response has no member if m has ended.
@@ -140,11 +154,7 @@ func (cmd *drainCmd) drainIncarnation(ctx context.Context, api apiv1.MembersClie
 		// The server would reject the call. The member releases everything anyway, so the wait covers it.
 		return &apiv1.DrainMemberResponse{Member: m}, nil
 	}
-	req := &apiv1.DrainMemberRequest{Name: m.Name, Incarnation: m.Incarnation, Off: cmd.off, Rate: cmd.rate}
-	if !cmd.off && !cmd.hasRate {
-		req.Rate = m.DrainRate // of a running drain, because the server applies the rate of the latest call
-	}
-	resp, err := api.DrainMember(ctx, req)
+	resp, err := api.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: m.Name, Incarnation: m.Incarnation, Off: cmd.off, Rate: cmd.rate})
 	if err != nil || resp.Member == nil || resp.Member.Incarnation == m.Incarnation {
 		return resp, err
 	}
