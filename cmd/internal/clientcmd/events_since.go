@@ -43,13 +43,14 @@ func (s *sinceFlag) Set(text string) (err error) {
 	return err
 }
 
-// parseStart parses a past date, time of day, or both. The default day and zone are those of now.
+// parseStart parses a past date, time of day, or both. The default zone is that of now.
 func parseStart(text string, now time.Time) (time.Time, error) {
 	text = strings.Join(strings.Fields(strings.ToUpper(text)), " ")
 	if clock, isUTC := strings.CutSuffix(text, "UTC"); isUTC {
 		text, now = strings.TrimSpace(clock), now.UTC()
 	}
-	if !startsWithDate.MatchString(text) {
+	hasDate := startsWithDate.MatchString(text)
+	if !hasDate {
 		text = now.Format(time.DateOnly) + " " + text
 	}
 	text = strings.Replace(text, "T", " ", 1)
@@ -57,6 +58,10 @@ func parseStart(text string, now time.Time) (time.Time, error) {
 		start, err := time.ParseInLocation(layout, text, now.Location())
 		if err != nil {
 			continue
+		}
+		if !hasDate { // today in the zone of the text, which may have another date than the local one
+			year, month, day := now.In(start.Location()).Date()
+			start = time.Date(year, month, day, start.Hour(), start.Minute(), start.Second(), start.Nanosecond(), start.Location())
 		}
 		if start.After(now) {
 			return time.Time{}, fmt.Errorf("%s is in the future", start.Format("2006-01-02 15:04:05 -07:00"))
