@@ -29,6 +29,7 @@ func TestKindApply_KeepsAgentsCreate(t *testing.T) {
 		apply := func(kinds ...string) string { return "kind apply " + kindFile(t, kinds...) + allServers }
 		agent, stop := l.joinWithLabels("docs-1", lookupclient.Kind{}, map[string]string{"berth.create.1": "cart"})
 		defer stop()
+		l.expect(apply("{name: cart, strategy: rendezvous}"), 0, "cart  unchanged") // as listed before the first creation
 		bare := apply("{name: cart, confirmWithin: 10s}", "{name: room}")
 		l.expect(bare, 0, "cart  strategy: rendezvous -> prefer-local", "!room  strategy")
 		l.expect(bare, 0, "cart  unchanged")

@@ -72,8 +72,8 @@ those of berth kind set:
       rebalance: true
       rebalanceBy: requests
 
-While an agent with --create hosts a kind, an omitted strategy means prefer-local. Another strategy,
-or rebalancing, then makes the file invalid.
+While an agent with --create hosts a kind, an omitted strategy means prefer-local. A change to
+another strategy, or to rebalancing, then makes the file invalid.
 
 An invalid file changes nothing, and the exit status is 2. Otherwise each kind changes atomically, in
 the file's order. If a server rejects one, the command stops, and prints the kinds before it.
@@ -104,7 +104,7 @@ func (cmd *applyCmd) run(ctx context.Context, c *lookupclient.Client, wanted []*
 	if err != nil {
 		return err
 	}
-	if err := hosts.chooseStrategies(wanted); err != nil {
+	if err := hosts.chooseStrategies(wanted, current); err != nil {
 		return err
 	}
 	var report applyReport

@@ -48,7 +48,7 @@ func (hosts kindHosts) creatorOf(kind string) string {
 
 // chooseStrategies fills in the strategies that a file omits. It returns a usage error if a setting would
 // break an agent's --create, which can place a key on its own instance only with prefer-local.
-func (hosts kindHosts) chooseStrategies(wanted []*apiv1.Kind) error {
+func (hosts kindHosts) chooseStrategies(wanted []*apiv1.Kind, current map[string]*apiv1.Kind) error {
 	preferLocal := placement.PreferLocal{}.Name()
 	var errs []error
 	for _, k := range wanted {
@@ -58,7 +58,12 @@ func (hosts kindHosts) chooseStrategies(wanted []*apiv1.Kind) error {
 			continue
 		}
 		k.Strategy = cmp.Or(k.Strategy, preferLocal)
-		if k.Strategy != preferLocal || k.Rebalance {
+		// The agent changes these two settings only at its first creation. Until then, the output of
+		// berth kind list has the old ones, and applying it again breaks nothing.
+		have := current[k.Name]
+		changesStrategy := k.Strategy != preferLocal && k.Strategy != have.GetStrategy()
+		startsRebalancing := k.Rebalance && !have.GetRebalance()
+		if changesStrategy || startsRebalancing {
 			errs = append(errs, fmt.Errorf("the kind %s needs the strategy %s and no rebalancing, because the agent %s has --create for it",
 				k.Name, preferLocal, agent))
 		}
