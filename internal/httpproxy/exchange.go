@@ -201,6 +201,9 @@ func (x *exchange) WriteHeader(status int) {
 		x.inform(status)
 	default:
 		x.client.WriteHeader(status)
+		if x.proxy.AfterHeader != nil {
+			x.proxy.AfterHeader()
+		}
 		if x.length < 0 || len(x.trailer) > 0 {
 			_ = x.FlushError() // the client gets the status even if the body is cut immediately
 		}

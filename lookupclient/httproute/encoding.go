@@ -1,71 +1,70 @@
 package httproute
 
 import (
-	"maps"
+	"compress/gzip"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
-
-	"github.com/berth/berth/lookupclient/internal/route"
 )
 
 // This file keeps a forwarded response from being compressed twice. Middleware around the router runs on
-// the forwarder and on the owner, and may not check for an earlier encoding. So the owner's middleware gets
-// no Accept-Encoding, and only the forwarder's compresses.
+// the forwarder and on the owner, and may not check for an earlier encoding.
+//
+// If it shows its intent before the hop, the owner gets no Accept-Encoding. If it decides only when the
+// response begins, the forwarder undoes the owner's compression. Hiding the header on every hop would
+// instead mislead other middleware: a cache on the owner would store gzip for clients that cannot read it.
 
-// headerAcceptEncoding takes Accept-Encoding past the owner's middleware, to its handler. An owner of
-// release 0.11.0 or earlier ignores it, and sends a plain response.
-const headerAcceptEncoding = "Berth-Accept-Encoding"
-
-// addedLengthMax is the longest body to which net/http's servers add a Content-Length, by HTTP version.
-var addedLengthMax = map[int]int64{1: 2 << 10, 2: 4 << 10}
-
-// hideAcceptEncoding changes the headers of one attempt. isOwnHop indicates that it goes to this process.
-func (f *forwarding) hideAcceptEncoding(out http.Header, isOwnHop bool) {
-	delete(out, headerAcceptEncoding) // a user must not get a compressed response past a cache
-	accepted, accepts := out["Accept-Encoding"]
-	f.hasMovedEncoding = false
-	if !f.peer || !accepts {
-		return
-	}
-	// Middleware can also decide as late as the response's first byte, but only if it has wrapped the writer.
-	// Outside a Service, the other members may have other middleware, which may be the only one to compress.
-	mayCompressLate := isOwnHop || route.WrapsServerWriter(f.in.Context(), f.w)
-	switch own := f.w.Header(); {
-	case isEncoded(own), variesByEncoding(own):
-		delete(out, "Accept-Encoding") // this middleware will compress, so the handler need not
-	case mayCompressLate:
+// dropAcceptEncoding changes the request for the owner, if middleware here is going to compress the response.
+func (f *forwarding) dropAcceptEncoding(out http.Header) {
+	if own := f.w.Header(); f.peer && (variesByEncoding(own) || isEncoded(own)) {
 		delete(out, "Accept-Encoding")
-		out[headerAcceptEncoding] = accepted
-		f.hasMovedEncoding = true
 	}
 }
 
-// restoreAcceptEncoding undoes hideAcceptEncoding on the owner. It changes a copy, because middleware may
-// read its request's headers only when the response begins.
-func restoreAcceptEncoding(routed *http.Request) *http.Request {
-	accepted, ok := routed.Header[headerAcceptEncoding]
-	if !ok {
-		return routed
-	}
-	restored := *routed
-	restored.Header = maps.Clone(routed.Header)
-	restored.Header["Accept-Encoding"] = accepted
-	delete(restored.Header, headerAcceptEncoding)
-	return &restored
-}
-
-// dropStaleLength removes a Content-Length that the owner's server may have added. Compression here would
-// make it wrong, and middleware that has never seen one may not remove it.
-func (f *forwarding) dropStaleLength(resp *http.Response) {
-	if !f.peer || isEncoded(resp.Header) {
+// prepareEncoding runs before the headers of the owner's response are passed on.
+func (f *forwarding) prepareEncoding(resp *http.Response) {
+	if !f.peer {
 		return
 	}
-	// If nothing compresses such a short body, this server adds the length again.
-	mayBeAdded := resp.Body != http.NoBody && resp.ContentLength <= addedLengthMax[resp.ProtoMajor]
-	if isEncoded(f.w.Header()) || (f.hasMovedEncoding && mayBeAdded) {
-		delete(resp.Header, "Content-Length")
+	encodings := resp.Header["Content-Encoding"]
+	if isEncoded(f.w.Header()) && len(encodings) == 0 {
+		delete(resp.Header, "Content-Length") // the owner's server may have added it, and compression makes it wrong
 	}
+	hasBody := resp.Body != http.NoBody && resp.StatusCode != http.StatusSwitchingProtocols
+	if hasBody && slices.Equal(encodings, []string{"gzip"}) {
+		f.zipped = &zippedBody{ReadCloser: resp.Body, encoding: &encodings[0]}
+		resp.Body = f.zipped
+	}
+}
+
+// checkEncoding runs after those headers have passed the middleware. The one sign that it will compress the
+// body again is that it has set Content-Encoding again. The text may be the same, but it is in a new slice.
+func (f *forwarding) checkEncoding() {
+	if f.zipped != nil {
+		encodings := f.w.Header()["Content-Encoding"]
+		f.zipped.mustDecode = len(encodings) == 1 && &encodings[0] != f.zipped.encoding
+	}
+}
+
+// zippedBody is a response body that the owner has compressed with gzip.
+type zippedBody struct {
+	io.ReadCloser
+	encoding   *string // in the header that the owner has sent
+	mustDecode bool
+	decoder    *gzip.Reader // nil before the first read, because creating it blocks
+}
+
+func (b *zippedBody) Read(p []byte) (_ int, err error) {
+	if !b.mustDecode {
+		return b.ReadCloser.Read(p)
+	}
+	if b.decoder == nil {
+		if b.decoder, err = gzip.NewReader(b.ReadCloser); err != nil {
+			return 0, err
+		}
+	}
+	return b.decoder.Read(p)
 }
 
 func isEncoded(header http.Header) bool { return len(header["Content-Encoding"]) > 0 }

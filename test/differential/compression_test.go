@@ -23,7 +23,7 @@ const release0110 = "65a50d6c"
 func pagePaths() (paths []string) {
 	// There, the middleware's own mistake corrupts the response.
 	broken := map[string]bool{"/early/precompressed/": true, "/late/precompressed/": true, "/late-checks/declared/": true}
-	for _, middleware := range []string{"none", "wraps", "chi", "early", "late", "late-checks"} {
+	for _, middleware := range []string{"none", "caches", "chi", "early", "late", "late-checks"} {
 		for _, page := range []string{"short", "long", "declared", "precompressed"} {
 			if path := "/" + middleware + "/" + page + "/"; !broken[path] {
 				paths = append(paths, path)
@@ -59,11 +59,7 @@ func getPage(t *testing.T, address, path string, header http.Header) page {
 	return p
 }
 
-var (
-	acceptsGzip = http.Header{"Accept-Encoding": {"gzip"}}
-	// A cache in front of the service would give a compressed response to clients that cannot read it.
-	forgesEncoding = http.Header{"Berth-Accept-Encoding": {"gzip"}}
-)
+var acceptsGzip = http.Header{"Accept-Encoding": {"gzip"}}
 
 // buildPages builds the program with the library in the repository at root.
 func buildPages(t *testing.T, root string) string {
@@ -109,25 +105,27 @@ func TestCompression(t *testing.T) {
 			if want := getPage(t, owner, keyed, acceptsGzip); first[path] != want || !strings.Contains(want.content, `"hello "`) {
 				t.Errorf("%s: the first request got %+v, and the second %+v; want the same text", path, first[path], want)
 			}
-			for _, header := range []http.Header{acceptsGzip, {}, forgesEncoding} {
+			for _, header := range []http.Header{acceptsGzip, {}} {
 				want := getPage(t, owner, keyed, header)
 				for name, address := range map[string]string{"forwarder": forwarder, "gateway": gateway} {
 					if got := getPage(t, address, keyed, header); got != want {
 						t.Errorf("%s with %v at the %s: got %+v, want %+v", path, header, name, got, want)
 					}
 				}
+				if len(header) == 0 && want.encoding != "" {
+					t.Errorf("%s: a client that accepts no encoding got %s", path, want.encoding)
+				}
 			}
 		}
 	})
 
-	// Such an owner does not show its handler the header, so a precompressed page may arrive plain.
-	t.Run("an owner of 0.11.0 sends the same content", func(t *testing.T) {
+	t.Run("an owner of 0.11.0 changes nothing either", func(t *testing.T) {
 		owner := c.startPages(t, released, "old-page")
 		getPage(t, owner, "/none/short/1", acceptsGzip)
 		forwarder := c.startPages(t, current, "old-page")
 		for _, path := range pagePaths() {
 			got, want := getPage(t, forwarder, path+"1", acceptsGzip), getPage(t, owner, path+"1", acceptsGzip)
-			if got != want && (path != "/wraps/precompressed/" || got.content != want.content) {
+			if got != want {
 				t.Errorf("%s: got %+v, want %+v", path, got, want)
 			}
 		}

@@ -40,17 +40,6 @@ func (s *serverWriter) Value(key any) any {
 // HasServerWriter reports whether ctx comes from [WithServerWriter].
 func HasServerWriter(ctx context.Context) bool { return ctx.Value(serverWriterKey{}) != nil }
 
-// WrapsServerWriter reports whether ctx comes from [WithServerWriter], and middleware has replaced that writer by w.
-func WrapsServerWriter(ctx context.Context, w http.ResponseWriter) bool {
-	s, ok := ctx.Value(serverWriterKey{}).(*serverWriter)
-	if !ok {
-		return false
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.w != w
-}
-
 // SetReadDeadline sets the deadline through w, or else through the server's writer, if ctx has that.
 func SetReadDeadline(ctx context.Context, w http.ResponseWriter, t time.Time) {
 	setDeadline(ctx, w, (*http.ResponseController).SetReadDeadline, t)

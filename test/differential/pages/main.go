@@ -11,9 +11,12 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/go-chi/chi/v5/middleware"
@@ -34,7 +37,7 @@ func main() {
 	s.Handler = func(routes *http.ServeMux) http.Handler {
 		mux := http.NewServeMux()
 		mux.Handle("/none/", routes)
-		mux.Handle("/wraps/", middleware.Logger(routes))
+		mux.Handle("/caches/", cache(routes))
 		mux.Handle("/chi/", middleware.Compress(1)(routes))
 		mux.Handle("/early/", compressEarly(routes))
 		mux.Handle("/late/", compressLate(routes, false))
@@ -69,6 +72,24 @@ func servePage(w http.ResponseWriter, req *http.Request, _ *lookupclient.Activat
 		}
 	}
 	_, _ = io.WriteString(w, text)
+}
+
+// cache keeps each response, by its path and the encodings that its request accepts.
+func cache(next http.Handler) http.HandlerFunc {
+	var responses sync.Map
+	return func(w http.ResponseWriter, req *http.Request) {
+		key := req.URL.Path + " " + req.Header.Get("Accept-Encoding")
+		cached, ok := responses.Load(key)
+		if !ok {
+			recorder := httptest.NewRecorder()
+			next.ServeHTTP(recorder, req)
+			cached, _ = responses.LoadOrStore(key, recorder)
+		}
+		response := cached.(*httptest.ResponseRecorder)
+		maps.Copy(w.Header(), response.Header())
+		w.WriteHeader(response.Code)
+		_, _ = w.Write(response.Body.Bytes())
+	}
 }
 
 // gzipWriter compresses a response if begin returns true.
