@@ -284,6 +284,10 @@ func (t *activationTable) discard(a *Activation, cause error) {
 	t.orphan(a, cause)
 }
 
+// stalledConnWait is how long after Kind.StopTimeout a save still waits for a client whose socket is full. With a
+// long lease, the last resort would come only after the process has run out of time to stop.
+const stalledConnWait = 5 * time.Second
+
 // checkStopWaits enforces Kind.StopTimeout.
 //
 // Invariant: the member does not release an identity while a callback may believe that it can act.
@@ -293,6 +297,9 @@ func (t *activationTable) checkStopWaits() {
 		if !w.timedOut && !time.Now().Before(w.deadline) {
 			t.revoke(a, ErrStopTimeout)
 			w.timedOut, w.leaseEnd = true, a.scope.Lease.Expiry()
+		}
+		if t.isCurrent(a) && time.Since(w.deadline) >= stalledConnWait {
+			a.closeStalledConns()
 		}
 		mayRelyOnLease := t.isCurrent(a) && t.host.now() < w.leaseEnd
 		if !w.timedOut || a.running || mayRelyOnLease {

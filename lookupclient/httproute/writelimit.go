@@ -13,10 +13,6 @@ import (
 // writeGrace is how long a write may block after the exchange was interrupted.
 const writeGrace = 250 * time.Millisecond
 
-// overdueChecksMax is after how many checks a write counts as stalled: about 5s. Unlike a time, a count
-// allows for a process that is short of CPU time.
-const overdueChecksMax = 20
-
 // limitWrite gives the current write, or else the next, writeGrace to finish. The caller holds mu.
 //
 // Behind middleware that hides the server's writer, a download has no such limit, and programs rely on
@@ -37,7 +33,7 @@ func (x *exchange) limitWrite() {
 			return
 		}
 	}
-	x.writeDeadline, x.overdueChecks = deadline, 0
+	x.writeDeadline, x.isOverdue = deadline, false
 	if x.deadlineTimer == nil {
 		x.deadlineTimer = time.AfterFunc(2*writeGrace, x.repeatDeadline)
 	} else {
@@ -54,12 +50,16 @@ func (x *exchange) repeatDeadline() {
 	if x.writing == 0 || x.detached {
 		return
 	}
-	x.overdueChecks++
-	if x.overdueChecks >= overdueChecksMax && x.closeStalledConn() {
-		return
-	}
+	x.isOverdue = true
 	route.SetWriteDeadline(x.in.Context(), x.w, x.writeDeadline)
 	x.deadlineTimer.Reset(writeGrace) // the close may not have begun yet
+}
+
+// CloseStalledConn implements [route.Download].
+func (x *exchange) CloseStalledConn() bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.closeStalledConn()
 }
 
 // closeStalledConn ends a write that has outlasted its deadline, and reports whether it could. The caller holds mu.
@@ -68,8 +68,8 @@ func (x *exchange) repeatDeadline() {
 // socket never sends it. Closing the connection also ends its other streams, so it is a last resort, and
 // spares the connections of members, which carry the requests of many users.
 func (x *exchange) closeStalledConn() bool {
-	isOverdue := x.writing > 0 && x.overdueChecks > 0 && !x.detached
-	if !isOverdue || !x.mayCloseConn {
+	isStalled := x.writing > 0 && x.isOverdue && !x.detached
+	if !isStalled || !x.mayCloseConn {
 		return false
 	}
 	x.mayCloseConn = false

@@ -72,11 +72,12 @@ func TestStalledSocket_KeepsTheState(t *testing.T) {
 // Closing a connection ends its other streams too.
 func TestStalledSocket_SparesOtherStreams(t *testing.T) {
 	for name, tt := range map[string]struct {
-		isMember bool
-		stall    time.Duration
+		isMember, savesNothing bool
+		stall                  time.Duration
 	}{
-		"a user who resumes soon": {false, smallStopTimeout + 3*time.Second},
-		"another member":          {true, time.Minute},
+		"a user who resumes soon": {stall: smallStopTimeout + 3*time.Second},
+		"nothing to save":         {savesNothing: true, stall: time.Minute},
+		"another member":          {isMember: true, stall: time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -85,6 +86,9 @@ func TestStalledSocket_SparesOtherStreams(t *testing.T) {
 				a.configure = func(s *service.Service) {
 					configure(s)
 					s.PeerListen, s.Member.Address = "", s.Listen // so that members and users share a port
+					if tt.savesNothing {
+						s.Member.Kinds["album"] = lookupclient.Kind{StopTimeout: smallStopTimeout}
+					}
 				}
 				a.start("w1")
 				transport, suspend := a.newSuspendableTransport()
