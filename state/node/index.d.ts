@@ -8,7 +8,7 @@ export type Pool =
   | { readonly totalCount: number; connect(): unknown }
   | { getConnection(...args: never[]): unknown };
 
-/** A change modifies its argument, returns nothing and is not async. It throws to refuse. */
+/** A change modifies its argument in place, returns nothing and is not async. It throws to refuse. */
 export type Change<T> = (value: T) => void | undefined;
 
 export interface Options {
@@ -39,6 +39,7 @@ export class State<T extends object> {
   /**
    * Lets `change` modify the value, stores the result, and returns a copy of it.
    *
+   * `change` runs later, once the value is loaded, and sees its variables as they are then.
    * If `change` throws, nothing is stored, and the call rejects with that error. A value of over
    * 1 MiB of JSON is refused with a RangeError.
    */

@@ -60,8 +60,13 @@ function checkResult(result) {
     throw new TypeError("a change must not be async: await first, and then call update with (value) => { ... }");
   }
   // The result may be the new value, as from a reducer, or an accident, as from push.
+  // A reducer's obvious repair is to assign to the argument, which no check can see.
   if (result !== undefined) {
-    throw new TypeError("a change must modify its argument and return nothing: write (value) => { value.count += 1; }, with braces");
+    throw new TypeError(
+      "a change must modify its argument in place and return nothing: " +
+      "write (value) => { value.count += 1; } or (value) => { Object.assign(value, fields); }. " +
+      "Reassigning the argument stores nothing",
+    );
   }
 }
 

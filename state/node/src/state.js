@@ -52,10 +52,14 @@ export class State {
   }
 
   // These methods are not async. A nested call must throw, so that it fails the enclosing change.
+  // JavaScript would ignore a surplus argument, so delete(headers, id) would erase the whole value.
 
   /** @param {RequestHeaders} headers */
   get(headers) {
     rejectNestedCall();
+    if (arguments.length > 1) {
+      return misuse("get takes only the headers: to store a change, write update(headers, change)");
+    }
     return this.#call(headers, undefined);
   }
 
@@ -65,12 +69,18 @@ export class State {
    */
   update(headers, change) {
     rejectNestedCall();
+    if (arguments.length > 2) {
+      return misuse("update takes the headers and one change: write update(headers, (value) => { first(value); second(value, item); })");
+    }
     return this.#call(headers, editOf(change, this.#initial));
   }
 
   /** @param {RequestHeaders} headers */
   delete(headers) {
     rejectNestedCall();
+    if (arguments.length > 1) {
+      return misuse("delete takes only the headers, and resets the whole value: to remove a part, write update(headers, (value) => { delete value[name]; })");
+    }
     // The row stays. Without its epoch, an earlier owner could claim the key again.
     return this.#call(headers, () => null).then(() => {});
   }
@@ -85,6 +95,11 @@ export class State {
     // Each caller gets its own copy, so none can change what the next write stores.
     return JSON.parse(text ?? this.#initial);
   }
+}
+
+/** @param {string} message */
+function misuse(message) {
+  return Promise.reject(new TypeError(message));
 }
 
 /** @param {unknown} kind */

@@ -66,7 +66,12 @@ class AsyncState(Generic[T]):
         change returns nothing. If it raises, nothing is stored, and update raises that error.
         A value of over 1 MiB of JSON is refused with a ValueError.
         If the caller is canceled, the change still runs.
+
+        change runs later, once the value is loaded, and sees its variables as they are then.
+        To start calls in a loop, bind the loop's variable: lambda value, item=item: ...
         """
+        # A rebound variable is no error, because a change may mean to read the latest, as of a
+        # price that another task refreshes.
         edit = self._kind.edit_of(change)
         # The key's task runs the change, and another request may have started that task.
         # The change must still see its own request's context variables, such as the user.
@@ -94,6 +99,7 @@ class AsyncState(Generic[T]):
 
 
 async def _await_call(call: Call) -> None:
+    call.is_awaited = True
     await call.ended.wait()
     if call.error is not None:
         raise call.error

@@ -62,8 +62,10 @@ def _check_result(result: object) -> None:
             "a change must not be async: await first, and then call update with a plain function"
         )
     # The result may be the new value, as from a reducer, or an accident, as from pop.
+    # A reducer's obvious repair is to assign to the argument, which no check can see.
     if result is not None:
         raise TypeError(
-            "a change must modify its argument and return nothing: "
-            'write a def without return, such as def add(value): value["count"] += 1'
+            "a change must modify its argument in place and return nothing: "
+            'write def change(value): value["count"] += 1, or value.update(fields). '
+            "Reassigning the argument stores nothing"
         )

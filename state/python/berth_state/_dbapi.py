@@ -21,6 +21,9 @@ R = TypeVar("R")
 # After that, the server or a firewall may have dropped the connection.
 IDLE_SECONDS_MAX = 60
 
+POSTGRES_IDLE = 0  # libpq's PQTRANS_IDLE
+MYSQL_IN_TRANS = 1  # a flag of the server's status
+
 
 class Database:
     def __init__(self, connect: Callable[[], Any], table: str) -> None:
@@ -54,6 +57,12 @@ class Database:
         try:
             connection = self._take_idle() or self._open()
             result = self._execute(connection, query)
+            # Rule 4: connect may have handed out a connection that the application also uses.
+            if self._is_in_transaction(connection):
+                raise RuntimeError(
+                    "the connection is in a transaction: "
+                    "connect must return a new connection that nothing else uses, not Django's own"
+                )
         except Exception as error:
             _close(connection)
             self._close_idle()  # after a restart of the database, each would fail one request
@@ -73,6 +82,12 @@ class Database:
             if isinstance(row, dict):  # connect has chosen that form of rows
                 row = tuple(row.values())
             return Result(row, cursor.rowcount)
+
+    def _is_in_transaction(self, connection: Any) -> bool:
+        """Each driver has the status from the last response, so this costs no round trip."""
+        if self._is_mysql:
+            return bool(connection.server_status & MYSQL_IN_TRANS)
+        return bool(connection.info.transaction_status != POSTGRES_IDLE)
 
     def _open(self) -> Any:
         connection = self._connect()

@@ -1,6 +1,7 @@
 """Runs the calls of each key in order, for asyncio, and lets those that wait share one write."""
 
 import asyncio
+import logging
 from collections import deque
 from dataclasses import dataclass, field
 
@@ -12,6 +13,8 @@ from ._error import StateError
 from ._limits import BATCH_BYTES_MAX, CALL_BYTES, WAITING_CALLS_MAX
 from ._owner import Owner
 
+_logger = logging.getLogger("berth_state")
+
 
 @dataclass
 class Call:
@@ -20,6 +23,13 @@ class Call:
     text: Text = None  # after the edit
     error: Exception | None = None
     ended: asyncio.Event = field(default_factory=asyncio.Event)
+    is_awaited: bool = False
+
+    def __del__(self) -> None:
+        """Logs a failure that no caller has received. Until now, one could still have awaited."""
+        if self.error is not None and not self.is_awaited:
+            message = "a call for %s has failed, and was never awaited: write await before it"
+            _logger.error(message, self.owner.identity, exc_info=self.error)
 
 
 class Queues:

@@ -37,6 +37,7 @@ var traps = []trap{
 	// Connections and tables.
 	{"leaked-transaction", node, leakedTransaction("")},
 	{"leaked-transaction-older-driver", pg, leakedTransaction("older-driver")},
+	{"transaction-of-application", threads, leakedTransaction("kept-connection")},
 	{"no-autocommit", mysql2 | asyncpg, noAutocommit},
 	{"broken-connections", all, brokenConnections},
 	{"fork", threads, fork},
@@ -54,12 +55,13 @@ var traps = []trap{
 	{"date", node, adds("addDate", "1970-01-01T00:00:00.000Z")},
 	{"fetch-headers", node, adds("addWithFetchHeaders", "a")},
 	{"forgotten-await", batching, adds("addWithoutAwait", "a")},
+	{"failure-without-await", asyncpg, failureWithoutAwait},
 	{"canceled-request", asyncpg, adds("addAndCancel", "a")},
 	{"refusal", all, fails("refuse", "(Error|Exception): sold out")},
 
 	// Changes that would be lost.
 	{"async-change", all, fails("asyncChange", "TypeError: .*not be async: await first")},
-	{"reducer", all, fails("reducer", "TypeError: .*return nothing: write")},
+	{"reducer", all, fails("reducer", "TypeError: .*return nothing: write .*Reassigning the argument stores nothing")},
 	{"value-as-change", all, fails("valueAsChange", "TypeError: update takes a function")},
 	{"nested-call", all, fails("nestedCall", "TypeError: .*must not call a State")},
 	{"late-change", node, fails("lateChange", "TypeError: .*not extensible")},
@@ -82,6 +84,9 @@ var traps = []trap{
 	{"headers", all, wrongHeaders},
 	{"names", all, wrongNames},
 	{"request-as-headers", all, fails("requestAsHeaders", "TypeError: no Berth-Identity")},
+	{"surplus-argument-of-get", node, fails("getWithChange", "TypeError: get takes only .*write update")},
+	{"surplus-argument-of-update", node, fails("updateWithTwoChanges", "TypeError: .*one change: write")},
+	{"surplus-argument-of-delete", node, fails("deleteWithItem", "TypeError: delete takes only .*write update")},
 	{"scalar-initial-value", all, fails("openScalar", "TypeError: .*use an initial value such as")},
 	{"second-state", all, fails("openAgain", "TypeError: .*already has a State")},
 	{"misspelled-option", all, fails("openMisspelled", "TypeError: .*(only option|tabel)")},

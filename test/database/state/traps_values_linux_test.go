@@ -77,6 +77,11 @@ func contextOfCaller(s *session) {
 	second.wantItems("ann", "bob")
 }
 
+// The log gets the failure that no caller receives, and no other. All rows share that log.
+func failureWithoutAwait(s *session) {
+	s.of("cart/" + s.name).do("logOfFailures").wantValue([]string{"sold out"})
+}
+
 func wrongHeaders(s *session) {
 	s.of("").under("").add("lost").wantError("TypeError: no Berth-Identity")
 	s.under("").add("lost").wantError("TypeError: no Berth-Identity or Berth-Epoch")

@@ -92,6 +92,9 @@ export const actions = {
 
   // Wrong arguments.
   requestAsHeaders: ({ state, headers }) => state.get(new Request("http://carts/", { headers })),
+  getWithChange: ({ state, headers }) => state.get(headers, () => {}),
+  updateWithTwoChanges: ({ state, headers }) => state.update(headers, () => {}, () => {}),
+  deleteWithItem: ({ state, headers }) => state.delete(headers, "a"),
   openScalar: ({ pool, table }) => UntypedState.open(pool, "other", 0, { table }),
   openAgain: ({ pool, table }) => State.open(pool, "cart", { notes: [] }, { table }),
   openKind: ({ pool, table, arg }) => State.open(pool, arg, {}, { table }).then(() => {}),

@@ -5,11 +5,14 @@ With an AsyncState, an action may return an awaitable.
 
 import asyncio
 import contextvars
+import gc
 import inspect
+import logging.handlers
 import os
 import sqlite3
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from berth_state import AsyncState, State
@@ -28,6 +31,7 @@ class Order(NamedTuple):
 user = contextvars.ContextVar[str]("user")
 thread = threading.local()
 occupied: dict[Any, Any] = {}  # a connection of each pool
+kept: dict[Any, Any] = {}  # the last connection of each function that connects
 
 
 def update(order: Order, change: Callable[[Any], object]) -> Any:
@@ -69,6 +73,24 @@ def add_without_await(order: Order) -> None:
     add(order, order.arg)
 
 
+async def log_of_failures(order: Order) -> object:
+    """Makes three calls that fail, and awaits only two. Returns the errors in the log."""
+    log = logging.handlers.BufferingHandler(capacity=1000)
+    log.addFilter(lambda record: order.headers["berth-identity"] in record.getMessage())
+    logging.getLogger("berth_state").addHandler(log)
+
+    update(order, refuse)
+    awaited_late = add(order, {1})
+    with suppress(TypeError):
+        await add(order, {2})
+    with suppress(TypeError):
+        await awaited_late
+
+    await asyncio.sleep(0)  # the key's task ends
+    gc.collect()
+    return [str(record.exc_info and record.exc_info[1]) for record in log.buffer]
+
+
 async def add_and_cancel(order: Order) -> None:
     request = asyncio.create_task(add(order, order.arg))
     await asyncio.sleep(0)
@@ -107,6 +129,10 @@ def add_after_fork(order: Order) -> int:
         finally:
             os._exit(1)
     return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+
+
+def leak_transaction(order: Order) -> None:
+    kept[order.pool].cursor().execute("BEGIN")
 
 
 async def occupy_connection(order: Order) -> None:
@@ -150,11 +176,13 @@ ACTIONS: dict[str, Callable[[Order], Any]] = {
     "addLarge": lambda order: then(add(order, "x" * order.arg), count_items),
     "addUser": add_user,
     "addWithoutAwait": add_without_await,
+    "logOfFailures": log_of_failures,
     "addAndCancel": add_and_cancel,
     "addAfterFork": add_after_fork,
     "modifyResults": modify_results,
     "flood": flood,
     # The application's own use of the pool.
+    "leakTransaction": leak_transaction,
     "occupyConnection": occupy_connection,
     "freeConnection": lambda order: order.pool.release(occupied.pop(order.pool)),
     # Changes that would be lost.

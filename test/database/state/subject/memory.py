@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import asyncpg
@@ -26,6 +27,7 @@ class EmptyConnection:
 
     __module__ = "psycopg2"
     rowcount = 1
+    info = SimpleNamespace(transaction_status=0)
 
     def cursor(self) -> "EmptyConnection":
         return self

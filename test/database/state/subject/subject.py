@@ -16,7 +16,7 @@ from typing import Any
 import asyncpg
 from berth_state import AsyncState, State
 
-from actions import ACTIONS, Order
+from actions import ACTIONS, Order, kept
 
 sessions: dict[str, dict[str, Any]] = {}
 output = threading.Lock()
@@ -51,6 +51,8 @@ def connector(name: str, port: int, user: str, variant: str) -> Callable[[], Any
         connection = driver.connect(**settings)
         if variant == "unusual-settings":
             connection.cursor().execute("SELECT 1")  # begins a transaction
+        if variant == "kept-connection":
+            kept[connect] = connection  # as Django's connection.connect() does
         return connection
 
     return connect
