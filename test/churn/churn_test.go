@@ -33,7 +33,7 @@ const (
 // does not reach. A name stands for all that begin with it.
 var limited = []string{
 	// Recent events, and their encodings for watches.
-	"events.", "timeline.", "watch.encodedEventCache",
+	"events.", "pastevents.", "watch.encodedEventCache",
 	// The replicated state's results for retries, times of log entries, crash records and names of removed servers.
 	"snapshot.results", "snapshot.resultIndex", "snapshot.timeline", "snapshot.crashes", "snapshot.Editor.crashDeadlines",
 	"snapshot.dict[github.com/berth/berth/snapshot.Server]", "bootstrap.hello", "bootstrap.peerTable.lastAddress",
