@@ -42,13 +42,22 @@ func testEitherPool(t *testing.T, site *site) {
 		check(t, db.Close())
 		return db
 	}
+	isOccupied := map[*sql.DB]bool{}
 	occupied := func() *sql.DB {
 		db := working()
+		isOccupied[db] = true
 		db.SetMaxOpenConns(1)
 		conn, err := db.Conn(t.Context())
 		check(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 		return db
+	}
+	newCheck := func(db, checks *sql.DB) func(context.Context) error {
+		healthy := sqlstate.HealthCheck(db, checks, sqlstate.Options{})
+		if isOccupied[checks] {
+			checks.SetMaxOpenConns(1) // HealthCheck has lifted the limit that makes it hang
+		}
+		return healthy
 	}
 	for name, tt := range map[string]struct {
 		db, checks *sql.DB
@@ -59,13 +68,13 @@ func testEitherPool(t *testing.T, site *site) {
 		"its own connection hangs": {working(), occupied(), true},
 		"both fail":                {closed(), closed(), false},
 	} {
-		if err := sqlstate.HealthCheck(tt.db, tt.checks, sqlstate.Options{})(t.Context()); (err == nil) != tt.wantPass {
+		if err := newCheck(tt.db, tt.checks)(t.Context()); (err == nil) != tt.wantPass {
 			t.Errorf("%s: got %v, want a pass: %t", name, err, tt.wantPass)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if err := sqlstate.HealthCheck(occupied(), occupied(), sqlstate.Options{})(ctx); !errors.Is(err, context.DeadlineExceeded) {
+	if err := newCheck(occupied(), occupied())(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("both hang: got %v, want the context's error", err)
 	}
 }
