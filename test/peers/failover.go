@@ -60,6 +60,9 @@ func measureFailovers(ctx context.Context, of contender, record recorder) error 
 func joinFleet(ctx context.Context, s system) (members []*lookupclient.Member, leave func(), _ error) {
 	var clients []io.Closer
 	leave = func() {
+		for _, m := range members {
+			m.Close() // it would outlive its client, and keep dialing during the next measurement
+		}
 		for _, c := range clients {
 			_ = c.Close()
 		}
@@ -68,12 +71,12 @@ func joinFleet(ctx context.Context, s system) (members []*lookupclient.Member, l
 	for i := 0; isBerth && i < *fleet; i++ {
 		own := *b
 		if err := own.connect(ctx); err != nil {
-			return nil, leave, err
+			return members, leave, err
 		}
 		clients = append(clients, own.client)
 		m, err := own.join(ctx, 4+i) // m1 to m3 are processes
 		if err != nil {
-			return nil, leave, err
+			return members, leave, err
 		}
 		members = append(members, m)
 	}
