@@ -97,14 +97,19 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 	}}}
 }
 
+// isRefusedForGood reports whether no server will ever accept the member. If the cluster was replaced,
+// the member's activations mean nothing to the new one.
+func (m *Member) isRefusedForGood(e *Error) bool {
+	isOtherCluster := errors.Is(e, ErrClusterMismatch) || isForeign(e)
+	return isOtherCluster || errors.Is(e, ErrInvalid) || m.mayNotJoin(e)
+}
+
 // handleSearchResult handles a new stream and the response to its first message, or the failure to
 // open one. inc is the incarnation that the message tried to resume, or nil for a Join.
 func (l *memberLoop) handleSearchResult(s *leaderdial.Stream, err error, inc *leaseclock.Lease) {
 	if err != nil {
 		e, ok := errors.AsType[*Error](err)
-		if ok && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e) || isForeign(e)) {
-			// No server will ever accept this member. If the cluster was replaced, the member's
-			// activations mean nothing to the new one.
+		if ok && l.m.isRefusedForGood(e) {
 			l.m.client.conn.config.Logger.Warn("member is stopping permanently",
 				"member", l.m.config.Name, "held", l.table.counts().held, "error", err)
 			l.m.cancel(err)

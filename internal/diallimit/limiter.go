@@ -5,7 +5,7 @@
 // A stall of one second can therefore start thousands of handshakes. They take the CPU time that would
 // clear the backlog, so the backlog grows, and starts more of them.
 //
-// A [Limiter] lets only a few dials to each address run at a time. The others wait in order, and are
+// A [Limiter] lets only a few dials to each address run at a time. The others wait in a queue, and are
 // dropped if their request no longer needs them: see [Demand].
 package diallimit
 

@@ -11,7 +11,7 @@ import (
 const (
 	// limitMin is the limit at first, and while CPU time is short. A few dials keep a processor busy.
 	limitMin = 4
-	// stallTime is how long a queue may stand still before one more dial starts. The running dials may hang
+	// stallTime is how long a queue may make no progress before one more dial starts. The running dials may hang
 	// on a machine that has since been lost or replaced, and only a new one finds that out.
 	stallTime = 250 * time.Millisecond
 )
