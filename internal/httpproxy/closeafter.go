@@ -17,14 +17,13 @@ const headerRoute = "Berth-Route"
 // CloseAfter makes clients close their connections once ctx is done, so that they go elsewhere. If the
 // server closed an idle connection instead, it could lose a request that is in flight.
 //
-// Peers cannot go elsewhere while this process has keys, and would pay for a handshake with each request.
-// They keep their connections while hasKeys returns true. It is nil for a port that no peer uses.
-func CloseAfter(ctx context.Context, hasKeys func() bool, next http.Handler) http.Handler {
-	mustReturn := func(req *http.Request) bool {
-		return hasKeys != nil && req.Header[headerRoute] != nil && hasKeys()
-	}
+// On a port for peers, they keep their connections. They follow the placements, so closing would not send
+// them elsewhere, but cost a handshake for each request. That also holds for their late requests, after
+// the last key has left: those must be rejected quickly, before the port closes.
+func CloseAfter(ctx context.Context, forPeers bool, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if ctx.Err() != nil && req.Header["Upgrade"] == nil && !mustReturn(req) {
+		isFromPeer := forPeers && req.Header[headerRoute] != nil
+		if ctx.Err() != nil && req.Header["Upgrade"] == nil && !isFromPeer {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, req)

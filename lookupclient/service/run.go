@@ -146,13 +146,11 @@ func (s *Service) serveRequests(running context.Context, p *ports, trust *peertl
 		if at == p.peer && monitor != nil {
 			handler = serveProbes(at.server, monitor, handler)
 		}
-		var hasKeys func() bool
 		if at == p.peer {
-			hasKeys = func() bool { return s.Router().Member.State().Held > 0 }
 			httpproxy.CloseUnusedAtShutdown(at.server)
 		}
 		if s.ShutdownDelay > 0 {
-			handler = httpproxy.CloseAfter(running, hasKeys, handler)
+			handler = httpproxy.CloseAfter(running, at == p.peer, handler)
 		}
 		p.serve(at, handler)
 	}

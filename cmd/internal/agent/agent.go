@@ -180,12 +180,10 @@ func (a *Agent) listen(ctx context.Context, trust *peertls.Trust, fail func(erro
 			IdleTimeout:       keepAliveTimeout,
 			ErrorLog:          a.report.httpLog,
 		}
-		var hasKeys func() bool
 		if port.forPeers {
-			hasKeys = func() bool { return a.front.memberState().Held > 0 }
 			httpproxy.CloseUnusedAtShutdown(server)
 		}
-		server.Handler = httpproxy.CloseAfter(ctx, hasKeys, port.handler)
+		server.Handler = httpproxy.CloseAfter(ctx, port.forPeers, port.handler)
 		a.servers[server] = l
 		go func() { fail(fmt.Errorf("--%s: %w", port.flag, server.Serve(port.trust.Listener(l)))) }()
 	}

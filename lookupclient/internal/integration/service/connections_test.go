@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/berth/berth/internal/freeport"
@@ -149,6 +150,24 @@ func TestConnections_Backlog(t *testing.T) {
 			p.relay.WantFewHandshakes(t, p.forward)
 		} else {
 			p.relay.WantNoLimit(t, p.forward)
+		}
+	})
+}
+
+// A peer that is behind still sends requests for the keys that have left. If each rejection closed its
+// connection, the handshakes could keep those requests waiting until the port closes under them.
+func TestConnections_AfterTheLastKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, false, "owner")
+		f.cancels["owner"]()
+		time.Sleep(time.Second) // half of the ShutdownDelay
+
+		late := must(http.NewRequest("GET", "http://owner:81/notes/1", nil))
+		late.Header.Set("Berth-Route", "note/1;epoch=1;attempt=late")
+		resp := must(f.users.Do(late))
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusMisdirectedRequest || resp.Close {
+			t.Errorf("got status %d, and closes the connection: %t; want 421 and false", resp.StatusCode, resp.Close)
 		}
 	})
 }
