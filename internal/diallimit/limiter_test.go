@@ -64,6 +64,12 @@ func (p *peer) set(takes time.Duration, err error) {
 	p.takes, p.err = takes, err
 }
 
+func (p *peer) runningDials() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.running
+}
+
 // request starts n calls, and returns when they are blocked.
 func (p *peer) request(ctx context.Context, n int) {
 	for range n {
@@ -118,8 +124,9 @@ func TestDial_CalmTimesDoNotRaiseTheLimit(t *testing.T) {
 			p.request(t.Context(), 1)
 			p.calls.Wait()
 		}
-		if p.request(t.Context(), 100); p.running != limitMin {
-			t.Errorf("got %d dials at a time, want %d", p.running, limitMin)
+		p.request(t.Context(), 100)
+		if got := p.runningDials(); got != limitMin {
+			t.Errorf("got %d dials at a time, want %d", got, limitMin)
 		}
 		p.calls.Wait()
 	})
