@@ -70,12 +70,17 @@ func (l *agentLab) buildRelease() string {
 	l.Must(err)
 	words := strings.Fields(string(releases))
 	version := cmp.Or(os.Getenv("BENCH_RELEASE"), words[len(words)-2])
+	at := slices.Index(words, version)
+	if at < 0 {
+		l.T.Fatalf("releases.txt has no release %s", version)
+	}
 	if log, err := exec.Command("go", "-C", "../compat", "test", "-count=1", "-run", "TestCompat/build/"+version).CombinedOutput(); err != nil {
 		l.T.Fatalf("build %s: %v\n%s", version, err, log)
 	}
-	path, err := filepath.Abs("../../.ci/cache/compat/" + version + "/berth")
+	cache, err := os.UserCacheDir()
 	l.Must(err)
-	return path
+	commit := words[at+1]
+	return filepath.Join(cache, "berth-compat", commit[:7]+".bin", "berth")
 }
 
 // BenchmarkAgent_Requests compares the proxies' request rates. They take turns, and the results are the
