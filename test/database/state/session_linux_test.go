@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
 	"regexp"
 	"strings"
@@ -21,15 +22,20 @@ type session struct {
 	name, table string
 
 	identity, epoch string
+	headers         map[string]string // further ones, in lowercase
 }
 
 // target says how a subject opens a State.
 type target struct {
-	Port    int    `json:"port"`
-	User    string `json:"user"`
-	Table   string `json:"table"`
-	Variant string `json:"variant"`
+	Port    int     `json:"port"`
+	User    string  `json:"user"`
+	Table   string  `json:"table"`
+	Variant string  `json:"variant"`
+	Options options `json:"options,omitempty"`
 }
+
+// options are those of a State, under their names in Node.js. A variant adds those that are functions.
+type options map[string]any
 
 type cart struct {
 	Items []any `json:"items"`
@@ -45,14 +51,31 @@ func (s *subject) newSession(t testing.TB, table string) *session {
 func (s *session) open(variant string) *call { return s.openAs(s.database.user, variant) }
 
 func (s *session) openAs(user, variant string) *call {
-	return s.start("open", target{Port: s.address.Port, User: user, Table: s.table, Variant: variant})
+	return s.openTarget(target{User: user, Variant: variant})
+}
+
+func (s *session) openWith(variant string, o options) *call {
+	return s.openTarget(target{User: s.database.user, Variant: variant, Options: o})
+}
+
+func (s *session) openTarget(t target) *call {
+	merged := options{}
+	maps.Copy(merged, s.subject.options)
+	maps.Copy(merged, t.Options)
+	t.Port, t.Table, t.Options = s.address.Port, s.table, merged
+	return s.start("open", t)
 }
 
 // another returns a second instance on the same table.
 func (s *session) another(variant string) *session {
 	s.t.Helper()
+	return s.anotherWith(variant, nil)
+}
+
+func (s *session) anotherWith(variant string, o options) *session {
+	s.t.Helper()
 	other := s.newSession(s.t, s.table)
-	other.open(variant).wantSuccess()
+	other.openWith(variant, o).wantSuccess()
 	return other
 }
 
@@ -71,6 +94,7 @@ func (s session) of(identity string) *session {
 // start starts one of the subject's actions.
 func (s *session) start(action string, arg any) *call {
 	headers := map[string]string{"berth-identity": s.identity, "berth-epoch": s.epoch}
+	maps.Copy(headers, s.headers)
 	return &call{s.t, action, s.send(order{Session: s.name, Action: action, Headers: headers, Arg: arg})}
 }
 

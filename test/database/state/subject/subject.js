@@ -5,9 +5,26 @@ import { createInterface } from "node:readline";
 import mysql from "mysql2";
 import pg from "pg";
 import { State } from "berth-state";
-import { actions } from "./actions.js";
+import * as basics from "./actions.js";
+import * as deadlines from "./deadlines.js";
+import * as groups from "./groups.js";
 
-/** @typedef {{ port: number, user: string, table: string, variant: string }} Target */
+/**
+ * @typedef {{ port: number, user: string, table: string, variant: string, options?: any }} Target
+ *
+ * @typedef {object} Session what each action gets, beside its headers and its argument
+ * @property {any} pool
+ * @property {any} state
+ * @property {string} table
+ * @property {any} initial
+ * @property {any} options
+ * @property {any} notes what a variant keeps for its actions
+ *
+ * @typedef {(session: Session, target: Target) => unknown} Variant modifies a session before its State opens
+ */
+
+const actions = { ...basics.actions, ...deadlines.actions, ...groups.actions };
+const variants = { ...deadlines.variants, ...groups.variants };
 
 class OlderClient extends pg.Client {
   getTransactionStatus = /** @type {any} */ (undefined);
@@ -39,9 +56,18 @@ const sessions = new Map();
 /** @param {{ session: string, action: string, headers: Record<string, string>, arg: any }} order */
 async function run({ session, action, headers, arg }) {
   if (action !== "open") return actions[action]({ ...sessions.get(session), headers, arg });
-  const pool = createPool[process.argv[2]](arg);
-  const state = await State.open(pool, "cart", { items: [] }, { table: arg.table });
-  sessions.set(session, { pool, state, table: arg.table });
+  sessions.set(session, await open(arg));
+}
+
+/** @param {Target} target */
+async function open(target) {
+  const { table, options } = target;
+  const pool = createPool[process.argv[2]](target);
+  /** @type {Session} */
+  const session = { pool, state: undefined, table, initial: { items: [] }, options: { table, ...options }, notes: {} };
+  await variants[target.variant]?.(session, target);
+  session.state = await State.open(session.pool, "cart", session.initial, session.options);
+  return session;
 }
 
 for await (const line of createInterface({ input: process.stdin })) {

@@ -1,0 +1,4 @@
+package state
+
+// deadlineTraps check the options deadline and onDeadline.
+var deadlineTraps = []trap{}

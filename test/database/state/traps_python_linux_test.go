@@ -1,0 +1,4 @@
+package state
+
+// pythonTraps check what only the Python library has.
+var pythonTraps = []trap{}
