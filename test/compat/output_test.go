@@ -156,11 +156,12 @@ func observeOffline(c *cluster, release, v *version) facts {
 //
 // A line is the allowed exit statuses (0, or 0|8), any VARIABLE=value, and berth's arguments, which
 // follow "-o json" and flags. ${.a.b} is the value that the field had in the latest output with
-// such a field, ${closed} is an address where nothing listens, and a word in 'quotes' is literal.
+// such a field, ${closed} is an address where nothing listens, ${testdata} is that directory, and a
+// word in 'quotes' is literal.
 // A line that starts with [VERSION] is skipped if the release is older than that.
 func runScript(c *cluster, release, v *version, f facts, path string, flags []string) {
 	t := c.t
-	values := map[string]string{"closed": freeAddress(t), "dir": c.dir}
+	values := map[string]string{"closed": freeAddress(t), "dir": c.dir, "testdata": abs(t, "testdata")}
 	stdin := "" // enough identities that every member owns some, whatever the cluster's seed
 	for i := range 40 {
 		stdin += fmt.Sprintf("cart/in%d\nroom/in%d\n", i, i)

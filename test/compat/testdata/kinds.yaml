@@ -1,0 +1,4 @@
+kinds:
+  - name: applied
+    strategy: balanced
+    memberCapacity: unlimited
