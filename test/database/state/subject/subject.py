@@ -4,21 +4,25 @@ Reads orders as lines of JSON, starts each immediately, and prints its result wh
 """
 
 import asyncio
-import importlib
-import inspect
 import json
+import re
 import sys
 import threading
-from collections.abc import Callable
-from functools import partial
 from typing import Any
 
-import asyncpg
 from berth_state import AsyncState, State
 
-from actions import ACTIONS, Order, kept
+import actions
+import deadlines
+import groups
+import variants
+from session import Order, Session, Target, awaited, connector, create_pool
 
-sessions: dict[str, dict[str, Any]] = {}
+ACTIONS = actions.ACTIONS | deadlines.ACTIONS | groups.ACTIONS
+VARIANTS = variants.VARIANTS | deadlines.VARIANTS | groups.VARIANTS
+DRIVER = sys.argv[1]
+
+sessions: dict[str, Session] = {}
 output = threading.Lock()
 
 
@@ -32,82 +36,63 @@ def report_error(order: Any, error: Exception) -> None:
 
 
 def start_action(order: Any) -> Any:
-    session = sessions[order["session"]]
+    session = vars(sessions[order["session"]])
     return ACTIONS[order["action"]](Order(**session, headers=order["headers"], arg=order["arg"]))
 
 
-def connector(name: str, port: int, user: str, variant: str) -> Callable[[], Any]:
-    """Each driver's connections begin without autocommit."""
-    driver: Any = importlib.import_module(name)
-    settings: dict[str, Any] = {"host": "127.0.0.1", "port": port, "user": user}
-    if name != "pymysql":
-        settings.update(dbname="postgres", sslmode="disable", gssencmode="disable")
-    elif variant == "unusual-settings":
-        settings.update(database="test", charset="latin1", cursorclass=driver.cursors.DictCursor)
-    else:
-        settings.update(database="test")
-
-    def connect() -> Any:
-        connection = driver.connect(**settings)
-        if variant == "unusual-settings":
-            connection.cursor().execute("SELECT 1")  # begins a transaction
-        if variant == "kept-connection":
-            kept[connect] = connection  # as Django's connection.connect() does
-        return connection
-
-    return connect
+def parse_opening(arg: Any) -> tuple[Session, Target]:
+    """The rows name each option as Node.js does."""
+    target = Target(DRIVER, arg["port"], arg["user"], arg["table"], arg["variant"])
+    options = {"table": target.table}
+    for name, value in arg.get("options", {}).items():
+        options[re.sub("([A-Z])", r"_\1", name).lower()] = value
+    return Session(None, target.table, {"items": []}, options), target
 
 
-def open_for_threads(driver: str, session: str, table: str, **target: Any) -> None:
-    connect = connector(driver, **target)
-    state = State[Any](connect, "cart", {"items": []}, table=table)
-    sessions[session] = {"pool": connect, "state": state, "table": table}
+def open_for_threads(order: Any) -> None:
+    session, target = parse_opening(order["arg"])
+    session.pool = connector(target)
+    if target.variant:
+        VARIANTS[target.variant](session, target)
+    session.state = State(session.pool, "cart", session.initial, **session.options)
+    sessions[order["session"]] = session
 
 
-async def open_for_asyncio(session: str, table: str, port: int, user: str, variant: str) -> None:
-    pool = await asyncpg.create_pool(
-        f"postgres://{user}@127.0.0.1:{port}/postgres?sslmode=disable",
-        min_size=0,
-        max_size=1 if variant == "one-connection" else 10,
-        setup=(lambda db: db.execute("BEGIN")) if variant == "no-autocommit" else None,
-    )
-    state = await AsyncState[Any].open(pool, "cart", {"items": []}, table=table)
-    sessions[session] = {"pool": pool, "state": state, "table": table}
+async def open_for_asyncio(order: Any) -> None:
+    session, target = parse_opening(order["arg"])
+    session.pool = await create_pool(target)
+    if target.variant:
+        await awaited(VARIANTS[target.variant](session, target))
+    session.state = await AsyncState.open(session.pool, "cart", session.initial, **session.options)
+    sessions[order["session"]] = session
 
 
-def run_in_thread(driver: str, order: Any) -> None:
+def run_in_thread(order: Any) -> None:
+    run = open_for_threads if order["action"] == "open" else start_action
     try:
-        if order["action"] == "open":
-            open_for_threads(driver, order["session"], **order["arg"])
-            report(order)
-        else:
-            report(order, value=start_action(order))
+        report(order, value=run(order))
     except Exception as error:
         report_error(order, error)
 
 
 async def run_in_task(order: Any) -> None:
+    run = open_for_asyncio if order["action"] == "open" else start_action
     try:
-        if order["action"] == "open":
-            await open_for_asyncio(order["session"], **order["arg"])
-            report(order)
-        else:
-            result = start_action(order)
-            report(order, value=await result if inspect.isawaitable(result) else result)
+        report(order, value=await awaited(run(order)))
     except Exception as error:
         report_error(order, error)
 
 
-def main(driver: str) -> None:
+def main() -> None:
     loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, daemon=True).start()
     running = []  # keeps the tasks alive
     for line in sys.stdin:
         order = json.loads(line)
-        if driver == "asyncpg":
+        if DRIVER == "asyncpg":
             running.append(asyncio.run_coroutine_threadsafe(run_in_task(order), loop))
         else:
-            threading.Thread(target=partial(run_in_thread, driver, order), daemon=True).start()
+            threading.Thread(target=run_in_thread, args=(order,), daemon=True).start()
 
 
-main(sys.argv[1])
+main()

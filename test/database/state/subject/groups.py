@@ -1,0 +1,7 @@
+"""The actions and variants of the rows for group_commit. groups.js has the same names."""
+
+from session import Action, Variant
+
+ACTIONS: dict[str, Action] = {}
+
+VARIANTS: dict[str, Variant] = {}
