@@ -5,12 +5,15 @@ package agent
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"path"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/keys"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -147,5 +150,64 @@ func TestAlarm_CrashesService(t *testing.T) {
 			l.Error("the service has the same URL after a restart")
 		}
 		l.await("the agent to be ready", a.isReady)
+	})
+}
+
+// serveAlarms makes the service set an alarm in each request of a client, and record each hook with
+// its headers.
+func (a *labAgent) serveAlarms() {
+	a.config.Alarms, a.config.IdleTimeout = true, 2*time.Second
+	a.serve = func(_ http.ResponseWriter, req *http.Request) {
+		key, epoch := path.Base(req.URL.Path), req.Header.Get(headerEpoch)
+		body := fmt.Sprintf(`{"kind":"doc","key":%q,"epoch":%q,"at":%d}`, key, epoch, millisIn(5*time.Second))
+		a.wantSet(http.StatusNoContent, body)
+	}
+	a.inspectHook = func(req *http.Request, body hookRequest) {
+		hasEpoch := req.Header.Get(headerEpoch) == fmt.Sprint(body.Epoch)
+		a.lab.record("hook", req.URL.Path, fmt.Sprint(req.Header[headerIdentity], hasEpoch))
+	}
+	a.hook = func(w http.ResponseWriter, _ string, _ hookRequest) { _, _ = io.WriteString(w, `{"next":null}`) }
+}
+
+// The key is released before its alarm is due.
+func TestAlarm_WithoutHooks(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Hooks, a.config.Pass = "", []string{"/"}
+		a.serveAlarms()
+		a.start().want(200, "PUT", "/docs/a%2541")
+		for _, hook := range []string{"/berth/alarm", "/Berth/alarm", "//berth/%61larm"} {
+			a.want(http.StatusNotFound, "POST", hook)
+		}
+		time.Sleep(10 * time.Second)
+		a.stop()
+		l.wantCount("hook /berth/alarm [doc/a%2541] true", 1)
+		l.wantCount("hook", 1)
+	})
+}
+
+// Middleware that checks the headers would refuse activate, before which the service has no such key.
+func TestAlarm_OnlyHookWithHeaders(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.serveAlarms()
+		a.start().want(200, "PUT", "/docs/1")
+		time.Sleep(10 * time.Second)
+		l.wantOrder("hook /berth/activate [] false", "hook /berth/start [] false", "hook /berth/deactivate [] false",
+			"hook /berth/alarm [doc/1] true")
+	})
+}
+
+// Without hooks, only Kind.Run records a key, and the key's first request does not wait for it.
+func TestAlarm_SetBeforeRun(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newAgent("a1")
+		a.config.Hooks = ""
+		a.serveAlarms()
+		a.start().want(200, "PUT", "/docs/1")
+		for activation := range maps.Collect(a.keys.All) {
+			a.keys.Set(activation, keys.Dropped) // the table is now as before Run
+		}
+		a.want(200, "PUT", "/docs/1")
 	})
 }

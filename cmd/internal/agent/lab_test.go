@@ -146,7 +146,9 @@ type labAgent struct {
 	// serve, if not nil, handles the requests of clients instead.
 	serve http.HandlerFunc
 	// hook, if not nil, handles the hooks instead.
-	hook         func(w http.ResponseWriter, name string, body hookRequest)
+	hook func(w http.ResponseWriter, name string, body hookRequest)
+	// inspectHook, if not nil, first sees the request of each hook.
+	inspectHook  func(*http.Request, hookRequest)
 	failsToStart atomic.Bool
 	backlogFull  atomic.Bool  // connections to the service time out
 	unread       atomic.Int64 // what the kernel reports for each connection to the service
@@ -326,6 +328,9 @@ func (p *fakeProcess) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if strings.HasPrefix(req.URL.Path, "/berth/") {
 		var hook hookRequest
 		_ = json.NewDecoder(req.Body).Decode(&hook)
+		if p.agent.inspectHook != nil {
+			p.agent.inspectHook(req, hook)
+		}
 		if p.agent.hook != nil {
 			p.agent.hook(w, key, hook)
 			return

@@ -121,7 +121,7 @@ func compareRoutes(a, b *route) int {
 type Table struct {
 	routes    []*route // the most specific first
 	Kinds     []string // of each --route, in the user's order
-	hooks     *route   // nil without --hooks
+	hooks     *route   // nil without --hooks and --alarms
 	creations []*Creation
 	releases  []endpoint
 	polls     []endpoint
@@ -189,7 +189,7 @@ func (t *Table) addPass(text string) error {
 
 func (t *Table) checkReachable(segments []string) error {
 	if t.isHook(segments) {
-		return fmt.Errorf("it is below --hooks %s, which no request may reach", t.hooks.text)
+		return fmt.Errorf("it is below %s, the path of the hooks, which no request may reach", t.hooks.text)
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func TestInvalidRoutes(t *testing.T) {
 		"a=/x/{key?}":            "cannot be optional",
 		"a=/Docs/{key...}":       "same paths as --route",
 		"a=/docs/{x}?k={key}":    "same paths as --route",
-		"a=/berth/hooks/{key}":   "below --hooks",
+		"a=/berth/hooks/{key}":   "the path of the hooks",
 	} {
 		c := validConfig()
 		c.Routes = append(c.Routes, route)
@@ -177,7 +177,7 @@ func TestInvalidEndpoints(t *testing.T) {
 		{"create", "doc=POST /docs Location:{key}", "must be 'KIND="},
 		{"create", "doc=POST docs Id:{key}", "start with /"},
 		{"create", "dog=POST /docs Id:{key}", "no --route has the kind"},
-		{"create", "doc=POST /berth/x Id:{key}", "below --hooks"},
+		{"create", "doc=POST /berth/x Id:{key}", "the path of the hooks"},
 		{"release", "/docs/{key}", "must be 'METHOD"},
 		{"release", "DELETE /docs", "no --route matches"},
 		{"poll", "GET /docs", "no --route matches"},
