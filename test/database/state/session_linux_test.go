@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"crypto/rand"
 	"database/sql"
 	"encoding/hex"
@@ -30,6 +31,7 @@ type target struct {
 	Port    int     `json:"port"`
 	User    string  `json:"user"`
 	Table   string  `json:"table"`
+	Kind    string  `json:"kind"`
 	Variant string  `json:"variant"`
 	Options options `json:"options,omitempty"`
 }
@@ -63,6 +65,7 @@ func (s *session) openTarget(t target) *call {
 	maps.Copy(merged, s.subject.options)
 	maps.Copy(merged, t.Options)
 	t.Port, t.Table, t.Options = s.address.Port, s.table, merged
+	t.Kind = cmp.Or(t.Kind, "cart")
 	return s.start("open", t)
 }
 

@@ -16,6 +16,7 @@ class Target(NamedTuple):
     port: int
     user: str
     table: str
+    kind: str
     variant: str
 
 

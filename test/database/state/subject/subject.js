@@ -10,7 +10,7 @@ import * as deadlines from "./deadlines.js";
 import * as groups from "./groups.js";
 
 /**
- * @typedef {{ port: number, user: string, table: string, variant: string, options?: any }} Target
+ * @typedef {{ port: number, user: string, table: string, kind: string, variant: string, options?: any }} Target
  *
  * @typedef {object} Session what each action gets, beside its headers and its argument
  * @property {any} pool
@@ -66,7 +66,7 @@ async function open(target) {
   /** @type {Session} */
   const session = { pool, state: undefined, table, initial: { items: [] }, options: { table, ...options }, notes: {} };
   await variants[target.variant]?.(session, target);
-  session.state = await State.open(session.pool, "cart", session.initial, session.options);
+  session.state = await State.open(session.pool, target.kind, session.initial, session.options);
   return session;
 }
 

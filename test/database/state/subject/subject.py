@@ -42,7 +42,7 @@ def start_action(order: Any) -> Any:
 
 def parse_opening(arg: Any) -> tuple[Session, Target]:
     """The rows name each option as Node.js does."""
-    target = Target(DRIVER, arg["port"], arg["user"], arg["table"], arg["variant"])
+    target = Target(DRIVER, arg["port"], arg["user"], arg["table"], arg["kind"], arg["variant"])
     options = {"table": target.table}
     for name, value in arg.get("options", {}).items():
         options[re.sub("([A-Z])", r"_\1", name).lower()] = value
@@ -54,7 +54,7 @@ def open_for_threads(order: Any) -> None:
     session.pool = connector(target)
     if target.variant:
         VARIANTS[target.variant](session, target)
-    session.state = State(session.pool, "cart", session.initial, **session.options)
+    session.state = State(session.pool, target.kind, session.initial, **session.options)
     sessions[order["session"]] = session
 
 
@@ -63,7 +63,9 @@ async def open_for_asyncio(order: Any) -> None:
     session.pool = await create_pool(target)
     if target.variant:
         await awaited(VARIANTS[target.variant](session, target))
-    session.state = await AsyncState.open(session.pool, "cart", session.initial, **session.options)
+    session.state = await AsyncState.open(
+        session.pool, target.kind, session.initial, **session.options
+    )
     sessions[order["session"]] = session
 
 
