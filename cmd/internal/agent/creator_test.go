@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 )
 
@@ -60,6 +63,131 @@ func TestCreate_ChecksStrategyAfterRestart(t *testing.T) {
 		l.await("the restart", func() bool { return l.count("a1 exec") == 2 && a.isReady() })
 		for range 20 {
 			a.want(200, "POST", "/docs")
+		}
+	})
+}
+
+// setDocKind changes the settings of the kind doc, and waits until the agents' copies are out of date.
+func (l *lab) setDocKind(update lookupclient.KindUpdate) {
+	l.Helper()
+	if _, err := l.cluster.Client().SetKind(l.Context(), "doc", update); err != nil {
+		l.Fatal(err)
+	}
+	time.Sleep(time.Second)
+}
+
+// wantCreator creates a document through a, and checks which agent's service has made it.
+func (a *labAgent) wantCreator(key, want string) {
+	a.lab.Helper()
+	if got := a.want(200, "POST", "/docs?id="+key); got != want {
+		a.lab.Errorf("doc/%s: got the response %q, want that of %s", key, got, want)
+	}
+}
+
+// There are more agents without the label than one request tries.
+func TestCreate_GoesToRequiredLabel(t *testing.T) {
+	runLab(t, func(l *lab) {
+		chosen := l.newScriptedAgent("chosen")
+		chosen.config.Member.Labels = map[string]string{"zone": "a"}
+		chosen.start()
+		a := l.newScriptedAgent("a").start()
+		for i := range copiesMax + 3 {
+			l.newScriptedAgent(fmt.Sprint("other", i)).start()
+		}
+		a.wantCreator("before", "a")
+
+		l.setDocKind(lookupclient.KindUpdate{Require: map[string]string{"zone": "a"}})
+		for i := range 30 {
+			a.wantCreator(fmt.Sprint(i), "chosen")
+		}
+		l.setDocKind(lookupclient.KindUpdate{Require: map[string]string{"zone": "b"}})
+		a.want(503, "POST", "/docs?id=nowhere")
+		l.setDocKind(lookupclient.KindUpdate{Require: map[string]string{}})
+		a.wantCreator("after", "a")
+	})
+}
+
+func TestCreate_KeepsToMemberCapacity(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a1 := l.newScriptedAgent("a1").start()
+		l.newScriptedAgent("a2").start()
+		l.setDocKind(lookupclient.KindUpdate{MemberCapacity: new(2)})
+		a1.wantCreator("1", "a1")
+		var running sync.WaitGroup
+		running.Go(func() { a1.wantCreator("2&wait=2s", "a1") })
+		time.Sleep(time.Second)
+		a1.wantCreator("3", "a2") // the running creation counts
+		running.Wait()
+		a1.wantCreator("4", "a2")
+		a1.want(503, "POST", "/docs?id=5")
+	})
+}
+
+// The cluster counts a released key until its hook has returned, and the release has committed.
+func TestCreate_WaitsForReleaseAtMemberCapacity(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a1 := l.newScriptedAgent("a1")
+		a1.config.Hooks, a1.handle = "/berth", delay("deactivate", time.Second)
+		a1.start()
+		l.setDocKind(lookupclient.KindUpdate{MemberCapacity: new(1)})
+		l.newScriptedAgent("a2").start()
+		a1.wantCreator("1", "a1")
+		a1.want(200, "DELETE", "/docs/1")
+		time.Sleep(100 * time.Millisecond)
+		a1.wantCreator("2", "a1")
+	})
+}
+
+func TestCreate_WaitsForMinMembers(t *testing.T) {
+	runLab(t, func(l *lab) {
+		l.setDocKind(lookupclient.KindUpdate{MinMembers: new(2)})
+		a1 := l.newScriptedAgent("a1").start()
+		a1.want(503, "POST", "/docs?id=1")
+		l.newScriptedAgent("a2").start()
+		time.Sleep(time.Second)
+		a1.wantCreator("1", "a1")
+	})
+}
+
+func TestCreate_NoticesAnotherStrategy(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a1 := l.newScriptedAgent("a1").start()
+		l.newScriptedAgent("a2").start()
+		for i := range 10 {
+			a1.wantCreator(fmt.Sprint(i), "a1")
+			l.setDocKind(lookupclient.KindUpdate{Strategy: "rendezvous"})
+		}
+	})
+}
+
+// An agent may lack the role to undo a change, so it must not try while its keys still reach it.
+func TestCreate_LeavesHarmlessChanges(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a1 := l.newScriptedAgent("a1").start()
+		a1.wantCreator("1", "a1")
+		l.setDocKind(lookupclient.KindUpdate{Strategy: "rendezvous", Rebalance: new(true)})
+		a1.wantCreator("2", "a1")
+		got, _, err := l.cluster.Client().Kind(l.Context(), "doc")
+		if got.Strategy != "rendezvous" || !got.Rebalance {
+			l.Errorf("got the settings %+v (%v), want those of the operator", got, err)
+		}
+	})
+}
+
+// A request that may create a key often creates none, and then needs no cluster.
+func TestCreate_UsesLastSettingsInOutage(t *testing.T) {
+	runLabWith(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute}, func(l *lab) {
+		a1 := l.newScriptedAgent("a1").start()
+		a1.wantCreator("1", "a1")
+		l.cluster.Cut("a1", "s1")
+		defer l.cluster.Heal()
+		for range 20 {
+			time.Sleep(time.Second)
+			begin := time.Now()
+			a1.want(200, "POST", "/docs")
+			if took := time.Since(begin); took > 300*time.Millisecond {
+				l.Errorf("a request without a new key took %v, want at most 300ms", took)
+			}
 		}
 	})
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -43,8 +44,12 @@ func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to rou
 		w.Header().Set("Cache-Control", "no-store")
 		w.WriteHeader(http.StatusMisdirectedRequest)
 	default:
+		transport := anyCopyTransport{transport: f.transport, peers: f.peers, kind: to.ID.Kind}
+		if to.Creation != nil {
+			transport.preferred = f.creator.requiredLabels(to.Creation.Kind)
+		}
 		proxy := httpproxy.Proxy{
-			Transport: anyCopyTransport{f.transport, f.peers, to.ID.Kind},
+			Transport: transport,
 			Rewrite:   func(out *http.Request) { out.URL.Scheme = f.router.Scheme },
 			Inspect:   func(resp *http.Response) error { f.deleteHints(resp); return nil },
 			Fail:      f.report.routingError,
@@ -75,6 +80,22 @@ type anyCopyTransport struct {
 	transport *httpproxy.Transport
 	peers     *peerList
 	kind      string
+	preferred map[string]string // the labels of the agents that are tried first
+}
+
+// candidates returns the agents to try, in order. Those without the labels remain as a last resort,
+// because the kind's settings may have changed.
+func (t anyCopyTransport) candidates(ctx context.Context) []lookupclient.MemberInfo {
+	var first, last []lookupclient.MemberInfo
+	for _, m := range t.peers.others(ctx, t.kind) {
+		if hasLabels(m.Labels, t.preferred) {
+			first = append(first, m)
+		} else {
+			last = append(last, m)
+		}
+	}
+	all := append(first, last...)
+	return all[:min(len(all), copiesMax)]
 }
 
 func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -82,8 +103,7 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: read the request: %w", httproute.ErrInvalid, err)
 	}
-	peers := t.peers.others(req.Context(), t.kind)
-	for _, peer := range peers[:min(len(peers), copiesMax)] {
+	for _, peer := range t.candidates(req.Context()) {
 		var connected atomic.Bool
 		var demand diallimit.Demand
 		trace := &httptrace.ClientTrace{

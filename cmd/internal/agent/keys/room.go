@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"sync"
@@ -17,6 +18,7 @@ const rejectedMax = 10_000
 // kindRoom is one kind's use of its --member-capacity.
 type kindRoom struct {
 	staying, capacity int
+	creations         int       // reservations of ReserveCreation
 	rejected          list.List // of each *entry that may make room, the least recently used first
 	notFound          list.List // those of them that have only had status 404 or 410
 }
@@ -48,6 +50,51 @@ func (t *Table) Reserve(ctx context.Context, purpose Purpose) (finish func(), ok
 	*reserved++
 	t.makeRoom()
 	return t.finisher(reserved), true
+}
+
+// ReserveCreation is like Reserve with ForRequest, but the key must also fit into its kind's
+// --member-capacity, unless that is zero.
+func (t *Table) ReserveCreation(ctx context.Context, kind string, capacity int) (finish func(), ok bool) {
+	finishKind, ok := t.reserveInKind(kind, capacity)
+	if !ok {
+		return nil, false
+	}
+	finishTotal, ok := t.Reserve(ctx, ForRequest)
+	if !ok {
+		finishKind()
+		return nil, false
+	}
+	return func() {
+		finishKind()
+		finishTotal()
+	}, true
+}
+
+// reserveInKind does not count released keys, because the placement waits for those.
+func (t *Table) reserveInKind(kind string, capacity int) (finish func(), ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	k := t.roomOf(kind)
+	k.capacity = capacity
+	t.makeRoom()
+	if capacity > 0 && k.staying+k.creations >= capacity {
+		return nil, false
+	}
+	k.creations++
+	return t.finisher(&k.creations), true
+}
+
+// Staying returns how many keys of a kind are loading or serving, and not released.
+func (t *Table) Staying(kind string) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.roomOf(kind).staying
+}
+
+// roomOf returns a kind's room. The caller holds mu.
+func (t *Table) roomOf(kind string) *kindRoom {
+	t.kinds[kind] = cmp.Or(t.kinds[kind], &kindRoom{})
+	return t.kinds[kind]
 }
 
 // ReserveTentative is like Reserve for a key that an error response has generated, but does not wait.
