@@ -46,6 +46,7 @@ jobs:
         with:
           node-version: "20"
       - run: git config --global --add safe.directory "$PWD"
+      - uses: mamba-org/setup-micromamba@v2 # for the current Django and FastAPI
       - run: make test-state
 
   vulnerabilities:

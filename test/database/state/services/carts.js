@@ -5,7 +5,6 @@ import { State } from "berth-state";
 
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 3000 });
 const carts = await State.open(pool, "cart", { items: /** @type {string[]} */ ([]) });
-
 const app = express().use(express.text({ type: "*/*" }));
 
 app.get("/carts/:key", async (req, res) => res.json(await carts.get(req.headers)));

@@ -1,18 +1,22 @@
 """Usage: DATABASE_URL=postgres://... uvicorn carts_fastapi:app --port PORT"""
 
 import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
 import asyncpg
 from berth_state import AsyncState
 from fastapi import FastAPI, Request
 
-app = FastAPI()
+
+@asynccontextmanager
+async def lifespan(app: FastAPI) -> AsyncIterator[None]:
+    async with asyncpg.create_pool(os.environ["DATABASE_URL"], timeout=3) as pool:
+        app.state.carts = await AsyncState.open(pool, "cart", {"items": []})
+        yield
 
 
-@app.on_event("startup")
-async def start() -> None:
-    pool = await asyncpg.create_pool(os.environ["DATABASE_URL"])
-    app.state.carts = await AsyncState.open(pool, "cart", {"items": []})
+app = FastAPI(lifespan=lifespan)
 
 
 @app.post("/carts/{key}")
