@@ -30,15 +30,7 @@ func Context(a *cli.App) *cobra.Command {
 	set.Long = `Create a context, or change the settings that you pass. An empty value removes a setting. The
 context holds the paths of the TLS files, not their contents, so a renewal needs no change.`
 	set.Flags().AddFlagSet(flags)
-	use := cmd.editCommand("use NAME", "Make a context the current one, or none", func(file *cli.ContextFile, name string) error {
-		if name == cli.NoContext {
-			file.Use("")
-			return nil
-		}
-		_, err := file.Find(name)
-		file.Use(name)
-		return err
-	})
+	use := cmd.editCommand("use NAME", "Make a context the current one, or none", cmd.use)
 	remove := cmd.editCommand("remove NAME", "Remove a context", func(file *cli.ContextFile, name string) error {
 		_, err := file.Find(name)
 		file.Remove(name)
@@ -103,6 +95,31 @@ func (cmd *contextCmd) set(file *cli.ContextFile, name string, flags *pflag.Flag
 		cmd.Note("berth context use " + name + " makes it the current context")
 	}
 	return nil
+}
+
+func (cmd *contextCmd) use(file *cli.ContextFile, name string) error {
+	if name == cli.NoContext {
+		file.Use("")
+		cmd.warnOfVariables(name, nil)
+		return nil
+	}
+	c, err := file.Find(name)
+	if err != nil {
+		return err
+	}
+	file.Use(name)
+	cmd.warnOfVariables(name, c)
+	return nil
+}
+
+// warnOfVariables warns of each variable that would override the named context. c is nil for none.
+func (cmd *contextCmd) warnOfVariables(name string, c *cli.Context) {
+	if cmd.Printer.Format.IsJSON() { // see Advise
+		return
+	}
+	for _, variable := range cli.OverridingVariables(name, c) {
+		cmd.Warn(variable + " in the environment overrides the context; run unset " + variable)
+	}
 }
 
 // contextList is the output of berth context.

@@ -107,6 +107,33 @@ func variableSources(flags *pflag.FlagSet, fromVariables []*pflag.Flag) map[stri
 	return sources
 }
 
+// OverridingVariables returns the variables that select another context than name, or contradict its
+// settings. c is nil for [NoContext].
+func OverridingVariables(name string, c *Context) (names []string) {
+	if other := os.Getenv(variable("context")); other != "" && other != name {
+		names = append(names, variable("context"))
+	}
+	if c == nil {
+		return names
+	}
+	var fromVariables Context
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	fromVariables.AddFlags(flags)
+	applied, _ := applyEnvironment(flags) // the next command reports an invalid value
+	for _, f := range applied {
+		var agrees bool
+		if f.Name == "server" {
+			agrees = c.hasAll(fromVariables.Servers)
+		} else {
+			agrees = f.Value.String() == *c.Values()[f.Name]
+		}
+		if !agrees {
+			names = append(names, variableName(f))
+		}
+	}
+	return names
+}
+
 // sameContents reports whether two files can be read and are equal.
 func sameContents(path, other string) bool {
 	a, errA := os.ReadFile(path)
