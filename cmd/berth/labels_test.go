@@ -58,6 +58,20 @@ func TestLabel_Negation(t *testing.T) {
 		}
 		l.expect("member list --label urgent!=no"+allServers, 0, "!web-1")
 		l.expect("member list --label urgent!=yes --kind room"+allServers, 0, "!web-1")
-		l.expect("member cordon --label zone!=a"+allServers, cli.ExitNotFound)
+		l.expect("member cordon --label zone!=a"+allServers, cli.ExitNotFound, "next: --label has no operators")
+	})
+}
+
+func TestLabel_ExplainsOperators(t *testing.T) {
+	withStatusLab(t, nil, func(l *statusLab) {
+		_, stop := l.joinWithLabels("web-1", lookupclient.Kind{}, map[string]string{"zone": "a", "disks": "a,b"})
+		defer stop()
+		for _, selector := range []string{"zone==a", "zone=a,b"} {
+			l.expect("member list --label "+selector+allServers, 0, "note: --label has no operators")
+			l.expect("member list -o json --label "+selector+allServers, 0, "!note")
+			l.expect("member drain --label "+selector+allServers, cli.ExitNotFound, "next: --label has no operators")
+		}
+		l.expect("member list --label zone=b"+allServers, 0, "!operators")
+		l.expect("member list --label disks=a,b"+allServers, 0, "web-1", "!operators")
 	})
 }

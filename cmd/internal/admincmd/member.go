@@ -65,6 +65,9 @@ func (cmd *memberCmd) listMembers(ctx context.Context, conn grpc.ClientConnInter
 		hostsKind := kind == "" || slices.Contains(m.Kinds, kind)
 		return !hostsKind || !hasLabels(m, labels)
 	})
+	if hint := operatorHint(labels); hint != "" && len(resp.Members) == 0 {
+		defer cmd.Advise(hint)
+	}
 	if cmd.Printer.Format == output.CSV {
 		return cmd.Printer.CSV(func(r *output.Records) { memberRecords(r, resp.Members) })
 	}
