@@ -172,7 +172,8 @@ func TestEvents_SinceTime(t *testing.T) {
 		l.expect(since(start.Add(-time.Hour))+" --limit 1", 0, "kind after", "omitted")
 		l.expect(since(time.Now()), 0, "no event since")
 		l.expect(since(time.Now().Add(time.Hour)), 2, "is in the future")
-		l.expect("events --since yesterday -o json"+allServers, 2, "INVALID_ARGUMENT")
+		l.expect("events --since yesterday"+allServers, 0, "kind before")
+		l.expect("events --since tomorrow -o json"+allServers, 2, "INVALID_ARGUMENT")
 	})
 }
 

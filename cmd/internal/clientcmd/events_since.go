@@ -30,7 +30,7 @@ func (s *sinceFlag) String() string {
 }
 
 // looksLikeTime matches a date or a time of day, but no duration.
-var looksLikeTime = regexp.MustCompile(`\d[-:/]\d`)
+var looksLikeTime = regexp.MustCompile(`(?i)\d[-:/]\d|today|yesterday`)
 
 // Set implements [pflag.Value].
 func (s *sinceFlag) Set(text string) (err error) {
@@ -46,9 +46,12 @@ func (s *sinceFlag) Set(text string) (err error) {
 // parseStart parses a past date, time of day, or both. The default zone is that of now.
 func parseStart(text string, now time.Time) (time.Time, error) {
 	text = strings.Join(strings.Fields(strings.ToUpper(text)), " ")
-	if clock, isUTC := strings.CutSuffix(text, "UTC"); isUTC {
-		text, now = strings.TrimSpace(clock), now.UTC()
+	text = fromUnixDate(text, now)
+	if clock := utcSuffix.ReplaceAllString(text, ""); clock != text {
+		text, now = clock, now.UTC()
 	}
+	days := strings.NewReplacer("TODAY", now.Format(time.DateOnly), "YESTERDAY", now.AddDate(0, 0, -1).Format(time.DateOnly))
+	text = days.Replace(text)
 	hasDate := startsWithDate.MatchString(text)
 	if !hasDate {
 		text = now.Format(time.DateOnly) + " " + text
@@ -68,16 +71,33 @@ func parseStart(text string, now time.Time) (time.Time, error) {
 		}
 		return start, nil
 	}
-	return time.Time{}, errors.New(`a time must be like 09:14, "2026-03-01 09:14:02" or 2026-03-01T09:14:02+01:00; the only named zone is UTC`)
+	return time.Time{}, errors.New(`a time must be like 09:14, "2026-03-01 09:14:02" or 2026-03-01T09:14:02+01:00; the named zones are UTC and GMT`)
 }
 
-var startsWithDate = regexp.MustCompile(`^\d{4}-`)
+var (
+	startsWithDate = regexp.MustCompile(`^\d{4}-`)
+	utcSuffix      = regexp.MustCompile(` ?(UTC|GMT)$`)
+)
+
+// fromUnixDate rewrites the output of date(1) if it is in UTC or the zone of now, and returns any other
+// text unchanged.
+func fromUnixDate(text string, now time.Time) string {
+	for _, layout := range []string{time.UnixDate, "Mon Jan _2 03:04:05 PM MST 2006"} { // the locales C and en_US
+		t, err := time.ParseInLocation(layout, text, now.Location())
+		zone, _ := t.Zone()
+		knowsZone := t.Location() == now.Location() || zone == "UTC" || zone == "GMT"
+		if err == nil && knowsZone {
+			return t.Format(time.RFC3339)
+		}
+	}
+	return text
+}
 
 // startLayouts has no names of zones, because package time reads one that it does not know as UTC.
 func startLayouts() []string {
 	layouts := []string{time.DateOnly}
 	for _, clock := range []string{" 15:04", " 15:04:05"} {
-		for _, zone := range []string{"", "Z07:00", " Z07:00", "Z0700", " Z0700"} {
+		for _, zone := range []string{"", "Z07:00", " Z07:00", "Z0700", " Z0700", "Z07", " Z07"} {
 			layouts = append(layouts, time.DateOnly+clock+zone)
 		}
 	}
