@@ -25,7 +25,7 @@ var (
 //
 // Its name does not end in .tgz, because scripts find the chart as berth-*.tgz.
 func nodeLibrary(source, version string, modified time.Time) (file, error) {
-	top, err := readFiles(source, "", "state/node/package.json", "state/node/index.d.ts", "state/node/README.md", "LICENSE")
+	top, err := readFiles(source, "", "state/node/package.json", "state/node/*.d.ts", "state/node/README.md", "LICENSE")
 	if err != nil {
 		return file{}, err
 	}

@@ -67,12 +67,16 @@ func TestLibraries_InstallNode(t *testing.T) {
 			project := t.TempDir()
 			runIn(t, project, "npm", "install", "--prefix=.", "--offline", "--no-audit", "--no-fund", archive(t))
 
-			const program = `import * as library from "berth-state"; console.log(Object.keys(library).join())`
-			if got, want := runIn(t, project, "node", "--input-type=module", "--eval", program), "State,StateError"; got != want {
-				t.Errorf("got the exports %q, want %q", got, want)
+			for module, want := range map[string]string{"berth-state": "State,StateError", "berth-state/testing": "headersFor,memory"} {
+				program := `import * as library from "` + module + `"; console.log(Object.keys(library).join())`
+				if got := runIn(t, project, "node", "--input-type=module", "--eval", program); got != want {
+					t.Errorf("%s has the exports %q, want %q", module, got, want)
+				}
 			}
-			if _, err := os.Stat(filepath.Join(project, "node_modules/berth-state/index.d.ts")); err != nil {
-				t.Error(err)
+			for _, declarations := range []string{"index.d.ts", "testing.d.ts"} {
+				if _, err := os.Stat(filepath.Join(project, "node_modules/berth-state", declarations)); err != nil {
+					t.Error(err)
+				}
 			}
 		})
 	}

@@ -1,4 +1,23 @@
-/** Fail the request. Its change may be stored, now or later, so do not repeat or undo it. */
+/** Fail the request. Unless mayBeStored is false, its change may be stored, now or later, so do not repeat or undo it. */
 export class StateError extends Error {
   name = "StateError";
+
+  /**
+   * @param {string} [message]
+   * @param {{ cause?: unknown, mayBeStored?: boolean }} [options]
+   */
+  constructor(message, options) {
+    super(message, options);
+    this.mayBeStored = options?.mayBeStored ?? true;
+  }
+}
+
+/**
+ * Returns the error of a call that has sent no write.
+ *
+ * @param {string} message
+ * @param {{ cause?: unknown }} [options]
+ */
+export function notStored(message, options) {
+  return new StateError(message, { ...options, mayBeStored: false });
 }

@@ -16,6 +16,7 @@ type proxy struct {
 	t        testing.TB
 	address  *net.TCPAddr
 	accepted atomic.Int64
+	relays   atomic.Int64                  // the connections that are still open
 	next     atomic.Pointer[heldStatement] // waits for its packet
 
 	mu      sync.Mutex
@@ -46,6 +47,7 @@ func newProxy(t testing.TB, d *database) *proxy {
 				return
 			}
 			p.accepted.Add(1)
+			p.relays.Add(1)
 			p.mu.Lock()
 			p.clients = append(p.clients, client)
 			p.mu.Unlock()
@@ -56,6 +58,7 @@ func newProxy(t testing.TB, d *database) *proxy {
 }
 
 func (p *proxy) relay(client net.Conn, socket string) {
+	defer p.relays.Add(-1)
 	defer client.Close()
 	server, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket})
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // session is one State with its own pool and network, as in one instance of a service.
@@ -131,6 +132,25 @@ func (s *session) exec(statement string) {
 	}
 }
 
+// countOf runs a query that returns one number. {table} stands for the session's table.
+func (s *session) countOf(query string) (n int) {
+	s.t.Helper()
+	if err := s.database.QueryRow(strings.ReplaceAll(query, "{table}", s.table)).Scan(&n); err != nil {
+		s.t.Fatal(err)
+	}
+	return n
+}
+
+// eventually waits for a condition, but not as long as MariaDB waits for a lock.
+func (s *session) eventually(failure string, isMet func() bool) {
+	s.t.Helper()
+	for end := time.Now().Add(20 * time.Second); !isMet(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.t.Fatal(failure)
+		}
+	}
+}
+
 type row struct {
 	epoch, version int64
 	value          sql.NullString
@@ -182,11 +202,20 @@ func (c *call) wantItems(items ...any) {
 	c.wantValue(cartOf(items))
 }
 
-func (c *call) wantError(pattern string) {
+func (c *call) decode(into any) {
 	c.t.Helper()
-	if r := c.wait(); !regexp.MustCompile("^(?:" + pattern + ")").MatchString(r.Error) {
+	if err := json.Unmarshal(c.wantSuccess(), into); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *call) wantError(pattern string) result {
+	c.t.Helper()
+	r := c.wait()
+	if !regexp.MustCompile("^(?:" + pattern + ")").MatchString(r.Error) {
 		c.t.Fatalf("%s: got the value %.200s and the error %q, want an error like %q", c.action, r.Value, r.Error, pattern)
 	}
+	return r
 }
 
 func cartOf(items []any) cart { return cart{append([]any{}, items...)} }

@@ -18,7 +18,7 @@ func leakedTransaction(variant string) func(*session) {
 // With threads, every row checks this, because those drivers connect without autocommit.
 func noAutocommit(s *session) { s.open("no-autocommit").wantError(inTransaction) }
 
-// Several idle connections break. With threads, only one call may fail for that. A pool notices by itself.
+// Several idle connections break.
 func brokenConnections(s *session) {
 	first, held := s.addAndHold("a")
 	s.of("cart/2").add("a").wantItems("a")
@@ -26,11 +26,23 @@ func brokenConnections(s *session) {
 	first.wantItems("a")
 
 	s.cut()
-	if s.is(threads) {
-		s.do("touch").wantError(databaseFailed)
-		s.do("touch").wantItems("a")
-	}
 	s.awaitRecovery()
+	s.add("b").wantItems("a", "b")
+}
+
+// As after the server's idle timeout, which PostgreSQL announces with an error.
+func closedIdleConnection(s *session) {
+	s.add("a").wantItems("a")
+	if s.is(onPostgres) {
+		s.exec(`SELECT pg_terminate_backend(pid, 20000) FROM pg_stat_activity
+			WHERE query LIKE '%{table}%' AND pid <> pg_backend_pid()`)
+		s.eventually("the connection is still open", func() bool { return s.relays.Load() == 0 })
+	} else {
+		s.cut()
+	}
+	// An event loop may need two turns to drop the connection.
+	s.awaitQueued()
+	s.awaitQueued()
 	s.add("b").wantItems("a", "b")
 }
 

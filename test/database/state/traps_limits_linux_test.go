@@ -56,6 +56,39 @@ func exhaustedPool(s *session) {
 	s.add("a").wantItems("a")
 }
 
+// As if handlers held all connections while they call update. The write has not left the process.
+func fullPool(s *session) {
+	s = s.another("one-connection")
+	s.add("a").wantItems("a")
+	s.do("occupyConnection").wantSuccess()
+	s.add("lost").wantNotStored("StateError: .*the pool has no free connection.*a pool of its own")
+}
+
+// A server does not notice a closed socket while it waits for a lock, so its connections would add up.
+func timedOutStatement(variant, pattern string) func(*session) {
+	return func(s *session) {
+		s = s.another(variant)
+		s.add("a").wantItems("a")
+		lock, err := s.database.Begin()
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		defer func() { _ = lock.Rollback() }()
+		if _, err := lock.Exec("SELECT epoch FROM " + s.table + " FOR UPDATE"); err != nil {
+			s.t.Fatal(err)
+		}
+
+		writes := `SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'UPDATE _{table}%'`
+		if s.is(onMariaDB) {
+			writes = `SELECT count(*) FROM information_schema.PROCESSLIST WHERE info LIKE 'UPDATE _{table}%'`
+		}
+		failed := s.add("lost")
+		s.eventually("the write has not reached the server", func() bool { return s.countOf(writes) == 1 })
+		failed.wantError(pattern)
+		s.eventually("the write is still on the server", func() bool { return s.countOf(writes) == 0 })
+	}
+}
+
 func waitingCalls(s *session) {
 	s.start("flood", waitingCallsMax+1).wantValue([]any{waitingCallsMax, "StateError: cart/1 already has 10000 waiting calls"})
 	if got := s.stored().version; got != 10 {

@@ -82,6 +82,12 @@ func failureWithoutAwait(s *session) {
 	s.of("cart/" + s.name).do("logOfFailures").wantValue([]string{"sold out"})
 }
 
+// A Buffer comes back as an object, but a refusal would stop programs that rely on that.
+func bufferWarns(s *session) {
+	s.do("addBuffer").wantValue([]string{`the field "items[0]" is a Buffer, which JSON stores as { type, data }: use a string, such as base64`})
+	s.wantStored(map[string]any{"type": "Buffer", "data": []int{1}})
+}
+
 func wrongHeaders(s *session) {
 	s.of("").under("").add("lost").wantError("TypeError: no Berth-Identity")
 	s.under("").add("lost").wantError("TypeError: no Berth-Identity or Berth-Epoch")

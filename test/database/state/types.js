@@ -2,10 +2,14 @@
 import mysql from "mysql2";
 import pg from "pg";
 import { State, StateError } from "berth-state";
+import { headersFor, memory } from "berth-state/testing";
+import * as testingSource from "../../../state/node/src/testing.js";
 import * as source from "../../../state/node/src/index.js";
 
 /** @type {typeof State.open} the source must do what the declarations promise */
 export const open = source.State.open;
+/** @type {typeof import("berth-state/testing")} */
+export const testing = testingSource;
 
 const initial = { count: 0 };
 const counters = await State.open(new pg.Pool(), "counter", initial);
@@ -36,4 +40,18 @@ console.log((await counters.get(headers)).total);
 // @ts-expect-error a request is not its headers
 await counters.delete(new Request("http://counters/"));
 
-console.log(new StateError("failed").message);
+const inMemory = await State.open(memory(), "counter", initial, { migrate: (counter) => { counter.count ??= 0; } });
+await inMemory.get(headersFor("counter/1"));
+await inMemory.close();
+// @ts-expect-error migrate is a change
+await State.open(memory(), "counter", initial, { migrate: (counter) => ({ ...counter }) });
+// @ts-expect-error the store is the result of memory
+await State.open(memory, "counter", initial);
+
+/** @type {import("berth-state").Options} without a type argument */
+const options = { table: "counters" };
+const typed = await State.open(memory(), "counter", initial, options);
+// @ts-expect-error such options leave the value its type
+console.log((await typed.get(headers)).total);
+
+console.log(new StateError("failed").mayBeStored);

@@ -16,6 +16,7 @@ import * as groups from "./groups.js";
  * @property {any} pool
  * @property {any} state
  * @property {string} table
+ * @property {string} kind
  * @property {any} initial
  * @property {any} options
  * @property {any} notes what a variant keeps for its actions
@@ -24,11 +25,17 @@ import * as groups from "./groups.js";
  */
 
 const actions = { ...basics.actions, ...deadlines.actions, ...groups.actions };
-const variants = { ...deadlines.variants, ...groups.variants };
+const variants = { ...basics.variants, ...deadlines.variants, ...groups.variants };
 
 class OlderClient extends pg.Client {
   getTransactionStatus = /** @type {any} */ (undefined);
 }
+
+/** @param {string} text */
+const toLatin1 = (text) => Buffer.from(text).toString("latin1");
+
+/** @type {mysql.TypeCast} applications add this for TEXT columns, which mysql2 also reports as BLOB */
+const blobAsString = (column, next) => (column.type.endsWith("BLOB") ? column.string() : next());
 
 /** @type {Record<string, (target: Target) => any>} */
 const createPool = {
@@ -37,6 +44,8 @@ const createPool = {
       host: "127.0.0.1", port, user, database: "postgres",
       max: variant === "one-connection" ? 1 : 10,
       Client: variant === "older-driver" ? OlderClient : pg.Client,
+      query_timeout: variant === "query-timeout" ? 5000 : undefined,
+      types: variant === "own-decoder" ? { getTypeParser: () => toLatin1 } : undefined,
     });
   },
   mysql2({ port, user, variant }) {
@@ -45,6 +54,7 @@ const createPool = {
       host: "127.0.0.1", port, user, database: "test",
       connectionLimit: variant === "one-connection" ? 1 : 10,
       ...(variant === "unusual-settings" ? unusual : {}),
+      ...(variant === "own-decoder" ? { typeCast: blobAsString } : {}),
     });
     if (variant === "no-autocommit") pool.on("connection", (connection) => connection.query("SET autocommit = 0"));
     return variant === "unusual-settings" ? pool : pool.promise();
@@ -55,25 +65,35 @@ const sessions = new Map();
 
 /** @param {{ session: string, action: string, headers: Record<string, string>, arg: any }} order */
 async function run({ session, action, headers, arg }) {
-  if (action !== "open") return actions[action]({ ...sessions.get(session), headers, arg });
-  sessions.set(session, await open(arg));
+  if (action === "open") {
+    sessions.set(session, await newSession(arg));
+  } else if (action === "reopen") {
+    await openState(sessions.get(session));
+  } else {
+    return actions[action]({ ...sessions.get(session), headers, arg });
+  }
 }
 
 /** @param {Target} target */
-async function open(target) {
-  const { table, options } = target;
+async function newSession(target) {
+  const { table, kind, options } = target;
   const pool = createPool[process.argv[2]](target);
   /** @type {Session} */
-  const session = { pool, state: undefined, table, initial: { items: [] }, options: { table, ...options }, notes: {} };
+  const session = { pool, state: undefined, table, kind, initial: { items: [] }, options: { table, ...options }, notes: {} };
   await variants[target.variant]?.(session, target);
-  session.state = await State.open(session.pool, target.kind, session.initial, session.options);
+  await openState(session);
   return session;
+}
+
+/** @param {Session} session */
+async function openState(session) {
+  session.state = await State.open(session.pool, session.kind, session.initial, session.options);
 }
 
 for await (const line of createInterface({ input: process.stdin })) {
   const order = JSON.parse(line);
   run(order).then(
     (value) => console.log(JSON.stringify({ id: order.id, value })),
-    (error) => console.log(JSON.stringify({ id: order.id, error: `${error.name}: ${error.message}` })),
+    (error) => console.log(JSON.stringify({ id: order.id, error: `${error.name}: ${error.message}`, mayBeStored: error.mayBeStored })),
   );
 }
