@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/berth/berth/cmd/internal/agent/routes"
 	"github.com/berth/berth/internal/diallimit"
@@ -104,23 +104,14 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, fmt.Errorf("%w: read the request: %w", httproute.ErrInvalid, err)
 	}
 	for _, peer := range t.candidates(req.Context()) {
-		var connected atomic.Bool
-		var demand diallimit.Demand
-		trace := &httptrace.ClientTrace{
-			GetConn: func(string) { demand.OnGetConn() },
-			GotConn: func(httptrace.GotConnInfo) {
-				demand.OnGotConn()
-				connected.Store(true)
-			},
-		}
 		attempt := rand.Text()
-		out := req.Clone(httptrace.WithClientTrace(demand.Attach(req.Context()), trace))
-		out.URL.Host, out.Body = peer.Address, body()
-		out.Header.Set(headerRoute, anyCopyPrefix+attempt)
-
-		resp, err := t.forward(out, peer.Incarnation)
+		resp, conns, err := t.send(req, body(), peer, attempt)
+		// If a connection expires unused, net/http fails at the headers, and has not read the body.
+		for err != nil && len(conns) > 0 && !mayHaveSent(conns) {
+			resp, conns, err = t.send(req, body(), peer, attempt)
+		}
 		switch {
-		case err != nil && connected.Load():
+		case err != nil && mayHaveSent(conns):
 			return nil, fmt.Errorf("%w: %w", httproute.ErrOutcomeUnknown, err)
 		case err != nil:
 			continue
@@ -133,6 +124,30 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		}
 	}
 	return nil, errNoInstance
+}
+
+// send sends a copy of req to a peer. It also returns the connections that net/http has tried.
+func (t anyCopyTransport) send(
+	req *http.Request, body io.ReadCloser, peer lookupclient.MemberInfo, attempt string,
+) (_ *http.Response, conns []net.Conn, _ error) {
+	var demand diallimit.Demand
+	trace := &httptrace.ClientTrace{ // net/http calls these two on this goroutine
+		GetConn: func(string) { demand.OnGetConn() },
+		GotConn: func(info httptrace.GotConnInfo) {
+			demand.OnGotConn()
+			conns = append(conns, info.Conn)
+		},
+	}
+	out := req.Clone(httptrace.WithClientTrace(demand.Attach(req.Context()), trace))
+	out.URL.Host, out.Body = peer.Address, body
+	out.Header.Set(headerRoute, anyCopyPrefix+attempt)
+	resp, err := t.forward(out, peer.Incarnation)
+	return resp, conns, err
+}
+
+// mayHaveSent reports whether a request may have reached the peer through one of conns.
+func mayHaveSent(conns []net.Conn) bool {
+	return slices.ContainsFunc(conns, func(conn net.Conn) bool { return !httpproxy.HasExpired(conn) })
 }
 
 // forward sends req to a member. The extra time for a long body lasts only while that member is live.

@@ -26,6 +26,7 @@ import (
 	"github.com/berth/berth/cmd/internal/agent/keys"
 	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/raftnodetest"
@@ -130,11 +131,20 @@ func (l *lab) dialFrom(host string) func(context.Context, string, string) (net.C
 	}
 }
 
+func (a *labAgent) dialPeer(ctx context.Context, network, address string) (net.Conn, error) {
+	if a.afterDial != nil {
+		defer a.afterDial()
+	}
+	return httpproxy.ExpireUnused(a.lab.dialFrom(a.name))(ctx, network, address)
+}
+
 // labAgent is an agent and its [service.Host]. Set its fields before start.
 type labAgent struct {
 	lab    *lab
 	name   string
 	config Config
+
+	afterDial func() // runs before a new connection to a peer is used; may be nil
 
 	// handle, if not nil, runs before the service responds, and returns the status. what is "health",
 	// the name of a hook, or the method of any other request. ctx ends with the process.
@@ -184,7 +194,7 @@ func (a *labAgent) launch() {
 	client := l.cluster.NewClient(a.name)
 	agent.host = a
 	agent.front = newFrontend(&agent.config, agent.table, client, nil, agent.report)
-	agent.front.transport.Base.DialContext = l.dialFrom(a.name)
+	agent.front.transport.Base.DialContext = a.dialPeer
 	ctx, cancel := context.WithCancel(l.Context())
 	var running sync.WaitGroup
 	running.Go(func() { err = agent.serve(ctx, client, nil) })
