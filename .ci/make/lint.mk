@@ -15,7 +15,7 @@ lintjs: jstools # the part of lint that checks JavaScript: eslint, and tsc on it
 	$(JS)/node_modules/.bin/eslint --config $(JS)/eslint.config.js --max-warnings 0 $$(git ls-files '*.js' '*.mjs')
 	@set -ex; for project in $(JS)/tsconfig*.json; do $(JS)/node_modules/.bin/tsc --project $$project; done
 
-jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) test test/agent/yjs $(SERVICES) $(STATE) $(NODE) $(ROOMS))
+jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) test test/agent/yjs $(SERVICES) $(STATE) $(NODE) $(ROOMS) $(RELEASED))
 
 %/node_modules/.package-lock.json: %/package-lock.json
 	@command -v npm >/dev/null || { echo "the JavaScript linters and tests need Node.js 20 or later, with npm"; exit 1; }
@@ -30,6 +30,7 @@ lintpy: pytools # the part of lint that checks Python: ruff, and mypy in strict 
 	cd state/python && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy berth_state
 	cd $(STATE) && ruff check --no-cache . && ruff format --no-cache --check .
 	cd $(STATE) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy */*.py
+	cd $(RELEASED) && ruff check --no-cache . && ruff format --no-cache --check .
 	cmp lookupclient/fence/fence.lua $(COUNTER)/fence.lua
 
 pytools:

@@ -1,6 +1,6 @@
 # Release files, and the checks before a release.
 
-.PHONY: dist test-deploy compat modules verify-full
+.PHONY: compattools dist test-deploy compat modules verify-full
 
 dist: ## Releases: build archives, Debian packages, an image and the Helm chart of the last commit in dist/; TARGETS=linux/amd64 builds fewer
 	$(GO) -C deploy/tools run ./dist -repository "$(CURDIR)" -out "$(CURDIR)/dist" -targets "$(TARGETS)"
@@ -16,9 +16,11 @@ $(CACHE)/vm/disk.img: deploy/tools/deploytest/testdata/vm/build
 	$< $(@D)
 
 # The checks mostly wait, so many run at the same time. A first run also builds every release, hence the timeout.
-compat: ## Releases: check that the tree is compatible with every release: see test/compat/doc.go
-	@$(INSTALL) helm
+compat: compattools ## Releases: check that the tree is compatible with every release: see test/compat/doc.go
 	$(GO) -C test/compat test -count=1 -timeout 2h -parallel 10 .
+
+compattools: $(addsuffix /node_modules/.package-lock.json,.ci/js $(RELEASED))
+	@$(INSTALL) helm databases python state
 
 modules: ## Releases: make the nested modules that users import require the last commit of berth
 	@$(SCRIPTS)/modules

@@ -37,12 +37,13 @@ var checks = []struct {
 	{"peers", "0.6.0", checkPeers},
 	{"faultapp", "0.9.0", checkFaultApp},
 	{"events", "0.10.0", checkEvents},
+	{"libraries", "0.12.0", checkLibraries},
 }
 
 // slowChecks run clusters or many commands. Only TEST_LONG runs them for the releases in the middle.
 var slowChecks = []string{
 	"flags", "output", "upgrade", "roles", "cordon", "pipeline", "chart", "agent", "rendering",
-	"revocation", "service", "peers", "faultapp", "events",
+	"revocation", "service", "peers", "faultapp", "events", "libraries",
 }
 
 func isLong() bool { return os.Getenv("TEST_LONG") != "" }

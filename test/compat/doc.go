@@ -1,6 +1,6 @@
 // Package compat checks that the working tree is compatible with every release in releases.txt, as
 // docs/upgrading.md#what-keeps-working promises. It holds only tests, which `make compat` runs. They
-// need Go, git, Helm and the full history. To run one check:
+// need Go, git, Node.js, the full history and what `make compattools` installs. To run one check:
 //
 //	go -C test/compat test -v -run 'Compat/(build|data)'
 //
@@ -52,6 +52,9 @@
 //     the release's run again.
 //   - events: berth events works during an upgrade, after a crash of all servers and after a rollback.
 //     Each version continues the other's file events.
+//   - libraries: services for berth-state, in Node.js and Python, pass their type checks and give the same
+//     results. Instances of both versions take turns on one row in PostgreSQL, and fence each other.
+//     This check needs no build.
 //   - strict: berth status --strict accepts a short lease.
 //   - routers: the last release's own external tests of httproute and grpcroute pass.
 //   - behavior: in each situation of situations_test.go, the agent gets right whatever the agent of
