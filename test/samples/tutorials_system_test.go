@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,7 +20,29 @@ import (
 
 func TestTutorial_Agent(t *testing.T) {
 	t.Parallel()
-	follow(t, "docs/agent-tutorial.md", t.TempDir())
+	// The terminal cannot download anything, so npm gets pg from a directory.
+	setup := fmt.Sprintf(`export CLONE=%q DATABASE_URL=%q
+npm() { command npm --offline --ignore-scripts "${@/#pg/%s/pg}"; }
+`, proctest.RepoPath("."), startPostgres(t), nodeModules)
+	follow(t, "docs/agent-tutorial.md", t.TempDir(), setup)
+}
+
+func TestTutorial_State(t *testing.T) {
+	t.Parallel()
+	const page = "docs/state-libraries.md"
+	_, service, _ := strings.Cut(readFiles(t, page)[page], "```js\n")
+	service, _, _ = strings.Cut(service, "```")
+	setup := fmt.Sprintf("export DATABASE_URL=%q; ln -s %q; cat >carts.mjs <<'EOF'\n%sEOF\n", startPostgres(t), nodeModules, service)
+	follow(t, page, t.TempDir(), setup)
+}
+
+// nodeModules has berth-state, pg and Express. make statetools installs them.
+var nodeModules = proctest.RepoPath("test/database/state/node_modules")
+
+// startPostgres returns the URL of a Unix socket, which the terminal can reach from its own network.
+func startPostgres(t *testing.T) string {
+	host, _, _ := strings.Cut(proctest.StartPostgres(t), " ")
+	return "postgres://test@/postgres?" + host
 }
 
 func TestTutorial_Go(t *testing.T) {
@@ -30,7 +53,7 @@ func TestTutorial_Go(t *testing.T) {
 			t.Fatalf("compile %s: %v\n%s", module, err, out)
 		}
 	}
-	follow(t, "docs/tutorial.md", proctest.RepoPath("."))
+	follow(t, "docs/tutorial.md", proctest.RepoPath("."), "")
 }
 
 // step is what the reader types, and the output that the page shows for it.
@@ -65,15 +88,17 @@ func shape(output string) string {
 }
 
 // follow types a page's commands into bash, and compares their standard output with the page's. The
-// terminal has its own network and process IDs, so it owns the page's ports.
-func follow(t *testing.T, name, dir string) {
+// terminal has its own network and process IDs, so it owns the page's ports. The commands of setup
+// prepare what the page asks for in prose.
+func follow(t *testing.T, name, dir, setup string) {
 	l := proctest.New(t)
 	page, err := os.ReadFile(proctest.RepoPath(name))
 	l.Must(err)
 	steps := stepsOf(string(page))
-	if len(steps) < 10 {
-		t.Fatalf("got %d steps, want at least 10", len(steps))
+	if !slices.ContainsFunc(steps, func(s step) bool { return s.output != "" }) {
+		t.Fatal("the page shows no output")
 	}
+	steps = slices.Insert(steps, 0, step{commands: setup})
 	terminal, keyboard := openTerminal(l, dir)
 	for i, s := range steps {
 		before, done := len(l.Read("screen.log")), fmt.Sprintf("step %d is done", i)
