@@ -206,7 +206,7 @@ func headCommit(t *testing.T) string {
 }
 
 // buildService builds testdata/service, and returns its path. It is named node, because it stands in
-// for the manual's node server.js.
+// for the manual's node server.mjs.
 func buildService(t *testing.T) string {
 	path := filepath.Join(t.TempDir(), "node")
 	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", path, "./testdata/service")

@@ -32,7 +32,7 @@ func samples(t *testing.T, page, heading, language string) (blocks []string) {
 	return blocks
 }
 
-// createSamples creates the Deployments docs, with the manual's agents, and shop, with its reaper.
+// createSamples creates the Deployments tickets, with the manual's agents, and shop, with its reaper.
 // It fails if their pods do not meet the namespace's security standard.
 func createSamples(t *testing.T, flags string) {
 	const shop = `apiVersion: apps/v1

@@ -66,9 +66,9 @@ func TestKubelet(t *testing.T) {
 		must(t, s.shell(upgrade))
 	}, "berth 0", "berth 0", "berth 0")
 	s.step("the agents roll", func() {
-		must(t, kubectl("rollout restart deployment/docs"))
-		s.awaitRollout("docs")
-	}, "docs 0", "docs 0", "docs 0")
+		must(t, kubectl("rollout restart deployment/tickets"))
+		s.awaitRollout("tickets")
+	}, "tickets 0", "tickets 0", "tickets 0")
 	s.step("a server is killed", func() { s.kill("berth-1", "berth") }, "berth 137")
 	s.step("a revocation reaches the running servers", s.revoke)
 	s.step("the manual's commands save backups", s.saveBackups, "backup 0")
@@ -76,7 +76,7 @@ func TestKubelet(t *testing.T) {
 	s.step("a member's pod is deleted", func() {
 		must(t, kubectl("delete deployment shop --cascade=foreground"))
 	}, "reaper 0", "shop 0")
-	s.step("an agent is killed", s.killAgent, "docs 137")
+	s.step("an agent is killed", s.killAgent, "tickets 137")
 }
 
 // step runs f, and checks that the servers are the same afterwards, that exactly these containers
@@ -120,14 +120,14 @@ func (s *shop) applySamples() {
 	must(t, s.shell(manual(t, "deploy.md", "The agent in Kubernetes")[0]))
 	must(t, s.shell("kubectl create secret generic shop-berth-tls --from-file tls.crt=certs/shop.crt --from-file tls.key=certs/shop.key --from-file certs/ca.crt"))
 	createSamples(t, "")
-	must(t, kubectl("expose deployment docs --port 8080"))
-	s.awaitRollout("docs")
+	must(t, kubectl("expose deployment tickets --port 8080"))
+	s.awaitRollout("tickets")
 	s.awaitRollout("shop")
 	s.epochs["cart/1"] = s.epoch("place", "cart/1")
 
-	address := must(t, kubectl("get service docs -o jsonpath={.spec.clusterIP}")) + ":8080"
+	address := must(t, kubectl("get service tickets -o jsonpath={.spec.clusterIP}")) + ":8080"
 	eventually(t, func() error {
-		if result := getDoc(address, 0); result != served {
+		if result := getQueue(address, 0); result != served {
 			return errors.New(result)
 		}
 		return nil
@@ -217,7 +217,7 @@ func (s *shop) killMember() {
 
 // killAgent checks that all keys are served again. Requests may fail until then.
 func (s *shop) killAgent() {
-	s.kill(s.podOf("docs"), "docs")
+	s.kill(s.podOf("tickets"), "tickets")
 	eventually(s.t, func() error {
 		results := s.results.take(s.t, oldKeys)
 		if i := slices.IndexFunc(results, func(r string) bool { return r != served }); i >= 0 {

@@ -90,16 +90,16 @@ func watchExits(t *testing.T) *journal {
 // served is the result of a request that has succeeded.
 const served = "served"
 
-// getDoc requests a key on a new connection, and returns served or what went wrong.
-func getDoc(address string, key int) string {
+// getQueue requests a key on a new connection, and returns served or what went wrong.
+func getQueue(address string, key int) string {
 	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get(fmt.Sprintf("http://%s/docs/%d", address, key))
+	resp, err := client.Get(fmt.Sprintf("http://%s/queues/%d", address, key))
 	if err != nil {
 		return err.Error()
 	}
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(resp.Body)
-	if resp.StatusCode != http.StatusOK || string(body) != fmt.Sprint("doc/", key) {
+	if resp.StatusCode != http.StatusOK || string(body) != fmt.Sprint("queue/", key) {
 		return fmt.Sprintf("key %d: %s: %s: %v", key, resp.Status, body, err)
 	}
 	return served
@@ -119,7 +119,7 @@ func startLoad(t *testing.T, address string) *journal {
 			if key == 0 {
 				key = i
 			}
-			results.add(getDoc(address, key))
+			results.add(getQueue(address, key))
 		}
 	})
 	t.Cleanup(sender.Wait)

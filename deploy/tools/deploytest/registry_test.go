@@ -58,7 +58,7 @@ func startRegistry(t *testing.T) {
 	service := layerOf(buildService(t))
 	push("wallet:1.0", derive(blank, layerOf(walletBinary()), v1.Config{Entrypoint: []string{"/usr/bin/wallet"}}))
 	push("pause:latest", derive(blank, service, v1.Config{Entrypoint: []string{"/usr/bin/node"}}))
-	push("docs:1.0", derive(berth, service, v1.Config{Env: []string{"PATH=/usr/bin"}}))
+	push("tickets:1.0", derive(berth, service, v1.Config{Env: []string{"PATH=/usr/bin"}}))
 	push("shop:latest", derive(berth, service, v1.Config{
 		Entrypoint: []string{"/usr/bin/berth", "host", "--name", "shop-1", "--kinds", "cart", "--run-dir", "/run/members"},
 		Env:        []string{"BERTH_SERVER=berth:7420", "BERTH_TLS_CERT=/tls/tls.crt", "BERTH_TLS_KEY=/tls/tls.key", "BERTH_TLS_CA=/tls/ca.crt"},

@@ -10,11 +10,11 @@ import (
 
 const (
 	serverUnit = "berth"
-	agentUnit  = "berth-agent@docs"
+	agentUnit  = "berth-agent@tickets"
 	reaperUnit = "berth-reaper@shop"
 
 	// request gets a key through the agent.
-	request = "curl --silent --show-error --fail http://127.0.0.1:8080/docs/1"
+	request = "curl --silent --show-error --fail http://127.0.0.1:8080/queues/1"
 )
 
 var units = []string{serverUnit, agentUnit, reaperUnit}
@@ -67,7 +67,7 @@ func TestInstall_Units(t *testing.T) {
 	m.breakSettings()
 
 	t.Log("an agent warns of weaker roles")
-	m.run("sed -i /require-roles/d /etc/berth/agent-docs.yaml; systemctl restart " + agentUnit)
+	m.run("sed -i /require-roles/d /etc/berth/agent-tickets.yaml; systemctl restart " + agentUnit)
 	m.awaitLog("that the servers reject.*--require-roles")
 
 	t.Log("a purge stops and disables the units, and keeps the data")
@@ -87,19 +87,21 @@ func TestInstall_Units(t *testing.T) {
 func (m *machine) startUnits() {
 	t := m.t
 	m.upload(buildService(t), "/usr/local/bin")
-	m.write("/etc/berth/agent-docs.yaml", samples(t, "deploy.md", "The agent under systemd", "yaml")[0]+"advertise: 127.0.0.1\n")
+	m.write("/etc/berth/agent-tickets.yaml", samples(t, "deploy.md", "The agent under systemd", "yaml")[0])
 	m.run("adduser --system --group shop")
 	m.configureTLS()
 
 	t.Log("the agent and the reaper start without a cluster")
-	m.run(strings.Join(manual(t, "deploy.md", "The agent under systemd"), ""))
+	commands := manual(t, "deploy.md", "The agent under systemd")
+	issue, _, _ := strings.Cut(commands[0], "\n") // the rest needs a cluster
+	m.run(issue + "; berth certs revoke --refresh; mkdir tickets\n" + commands[1])
 	wantText(t, m.property(agentUnit, "StatusText"), "has not joined")
 	m.run(manual(t, "deploy.md", "The reaper under systemd")[0])
 	m.run(installCertificate + "systemctl enable --now berth")
 	m.await(request)
 
 	t.Log("systemctl returns when the agent is ready for signals and requests")
-	wantText(t, m.run(fmt.Sprintf("systemctl restart %s; systemctl reload %[1]s; %s", agentUnit, request)), "doc/1")
+	wantText(t, m.run(fmt.Sprintf("systemctl restart %s; systemctl reload %[1]s; %s", agentUnit, request)), "queue/1")
 	m.run("! grep 'that the servers reject' /run/berth.log")
 	m.awaitLog("handled SIGHUP")
 }
@@ -109,10 +111,15 @@ const installCertificate = `sudo install -m 644 certs/s1.crt certs/ca.crt /etc/b
 sudo install -m 640 -g berth certs/s1.key /etc/berth/
 `
 
+// addHostNames makes this machine the manual's first server, and each machine of its service.
+func (m *machine) addHostNames() {
+	m.run(`printf '127.0.0.1 s1.berth t1.berth t2.berth t3.berth %s\n127.0.0.2 s2.berth s3.berth\n' "$(uname -n)" >>/etc/hosts`)
+}
+
 // configureTLS gives the server its name, TLS and roles, and issues the manual's certificates.
 func (m *machine) configureTLS() {
-	m.run(`printf '127.0.0.1 s1.berth %s\n127.0.0.2 s2.berth s3.berth\n' "$(uname -n)" >>/etc/hosts
-		sed -i -E 's/^# (tls-|require-roles|advertise)/\1/' /etc/berth/berth.yaml
+	m.addHostNames()
+	m.run(`sed -i -E 's/^# (tls-|require-roles|advertise)/\1/' /etc/berth/berth.yaml
 		printf 'tls-crl: /etc/berth/ca.crl\nmember-ttl: 20s\n' >>/etc/berth/berth.yaml`)
 	m.run(manual(m.t, "security.md", "Enable TLS")[0])
 }
@@ -136,7 +143,7 @@ const reaped = "its identities are free"
 func (m *machine) reloadAndUpgrade() {
 	m.t.Log("a reload and an upgrade keep the processes and the settings")
 	before := fmt.Sprint(m.processes())
-	for unit, file := range map[string]string{serverUnit: "berth.yaml", agentUnit: "agent-docs.yaml"} {
+	for unit, file := range map[string]string{serverUnit: "berth.yaml", agentUnit: "agent-tickets.yaml"} {
 		m.run("echo 'log-level: debug' >>/etc/berth/" + file + "; systemctl reload " + unit)
 		m.awaitLog("handled SIGHUP.*debug")
 	}
@@ -163,8 +170,8 @@ func (m *machine) breakSettings() {
 	m.t.Log("an invalid setting fails the start, and the unit recovers once it is corrected")
 	for _, tt := range []struct{ unit, file, line, want string }{
 		{serverUnit, "/etc/berth/berth.yaml", "data_dir: x", "berth.yaml, line [0-9]*: unknown key"},
-		{agentUnit, "/etc/berth/agent-docs.yaml", "routes: x", "agent-docs.yaml, line [0-9]*: unknown key"},
-		{agentUnit, "/etc/default/berth-agent-docs", "COMMAND=false", "the service exited"},
+		{agentUnit, "/etc/berth/agent-tickets.yaml", "routes: x", "agent-tickets.yaml, line [0-9]*: unknown key"},
+		{agentUnit, "/etc/default/berth-agent-tickets", "COMMAND=false", "the service exited"},
 		{reaperUnit, "/etc/default/berth-reaper-shop", "BERTH_TLS_KEY=/etc/berth/s1.key", "s1.key.*permission denied"},
 	} {
 		m.run(fmt.Sprintf("echo '%s' >>%s; ! systemctl restart %s", tt.line, tt.file, tt.unit))
