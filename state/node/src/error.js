@@ -21,3 +21,8 @@ export class StateError extends Error {
 export function notStored(message, options) {
   return new StateError(message, { ...options, mayBeStored: false });
 }
+
+/** @param {{ identity: string }} owner */
+export function closedError({ identity }) {
+  return notStored(`the State of ${identity.split("/")[0]} is closed`);
+}

@@ -54,4 +54,19 @@ const typed = await State.open(memory(), "counter", initial, options);
 // @ts-expect-error such options leave the value its type
 console.log((await typed.get(headers)).total);
 
+/** @type {typeof State.alarm} */
+export const alarm = source.State.alarm;
+
+// As in the manual, onDeadline refers to the State that is being opened.
+const carts = await State.open(memory(), "cart", { expires: /** @type {number | null} */ (null) }, {
+  deadline: (cart) => cart.expires,
+  async onDeadline(own) { await carts.delete(own); },
+});
+const shortCarts = await State.open(memory(), "cart", { expires: /** @type {number | null} */ (null) }, {
+  deadline: (cart) => cart.expires,
+  onDeadline: (own) => shortCarts.delete(own),
+});
+// @ts-expect-error a deadline is not async
+await State.open(memory(), "counter", initial, { deadline: async (counter) => counter.count, onDeadline() {} });
+
 console.log(new StateError("failed").mayBeStored);
