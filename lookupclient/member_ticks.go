@@ -49,7 +49,7 @@ func (l *memberLoop) untilTick() time.Duration {
 	}
 	due := l.ttl / 4
 	if l.keepalives.Outstanding() {
-		due = l.keepaliveTimeout()
+		due = l.keepaliveTimeout() / 2 // a late keepalive is rare, so it may have all ticks
 	}
 	return min(time.Duration(l.keepalives.Asked())+due-l.m.config.Now(), l.table.untilTick())
 }

@@ -5,19 +5,15 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// AwaitSuccessor waits until a server reports a leader whose term is later than term. It returns nil
+// awaitSuccessor waits until a server reports a leader whose term is later than term. It returns nil
 // if the stream fails, or if that server is the named leader, which cannot report its own failure.
-func (c *Cluster) AwaitSuccessor(
-	ctx context.Context, cc grpc.ClientConnInterface, leader string, term uint64,
-) *apiv1.WatchLeaderResponse {
+func (c *Cluster) awaitSuccessor(ctx context.Context, leader string, term uint64) *apiv1.WatchLeaderResponse {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := apiv1.NewClusterClient(cc).WatchLeader(c.ID.Attach(ctx), &apiv1.WatchLeaderRequest{})
+	stream, err := apiv1.NewClusterClient(c.Conn).WatchLeader(c.ID.Attach(ctx), &apiv1.WatchLeaderRequest{})
 	if err != nil {
 		return nil
 	}
@@ -161,7 +157,7 @@ func (w *LeaderWatcher) watch(l *tenure) {
 		}
 		pause := time.After(watchLeaderEvery)
 		ctx, cancel := context.WithTimeout((&Route{Servers: c.Servers, Avoid: l.address}).Context(c.ctx), watchLeaderFor)
-		next := c.AwaitSuccessor(ctx, c.Conn, name, term)
+		next := c.awaitSuccessor(ctx, name, term)
 		cancel()
 		if next != nil {
 			w.handleSuccessor(l, next)

@@ -188,7 +188,7 @@ func TestSearch(t *testing.T) {
 			s := newSearch(strings.Fields(tt.configured), tt.previous)
 			began := time.Unix(1_000_000, 0)
 			for _, e := range tt.events {
-				at := situation{now: began.Add(time.Duration(e.ms) * time.Millisecond), discovered: strings.Fields(tt.discovered)}
+				at := situation{now: began.Add(time.Duration(e.ms) * time.Millisecond), reserve: strings.Fields(tt.discovered)}
 				if got := describe(e.apply(s, at)); got != e.want {
 					t.Fatalf("at %d ms: got %q, want %q", e.ms, got, e.want)
 				}
