@@ -36,13 +36,15 @@ func (l *Log) Follow(ctx context.Context, ring *events.Ring, onLoss func(error))
 	f.at, _ = ring.After(0)
 	for running := true; running; {
 		running = ctxtime.Wait(ctx, batchDelay)
-		changed := ring.Changed()
+		// Without a subscriber during that wait, commits need not be announced.
+		changed, unsubscribe := ring.Subscribe(events.AllTypes)
 		f.catchUp()
 		f.flush()
 		select {
 		case <-changed:
 		case <-ctx.Done():
 		}
+		unsubscribe()
 	}
 }
 

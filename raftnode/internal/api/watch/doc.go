@@ -7,6 +7,10 @@
 // it gets a snapshot of the matching records and continues after it. Sending it the difference
 // between two views instead would keep views alive indefinitely.
 //
+// A commit wakes only the watchers that can want the types of its events. Each client with a cache
+// has a watcher, and waking a thousand of those would cost as much as the commit. The other filters,
+// such as the kind, apply after waking.
+//
 // The watchers of a [Service] share three caches, so that the cost of an event grows little with
 // their number: recent events in wire format, the placements of recently ended members, and the
 // views pinned for snapshots.

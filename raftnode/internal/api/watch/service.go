@@ -103,7 +103,7 @@ func (s *Service) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServ
 	if err != nil {
 		return err
 	}
-	w := &watcher{service: s, stream: stream, filter: filter, source: source, ring: source.Events()}
+	w := &watcher{service: s, stream: stream, filter: filter, source: source, ring: source.Events(), types: filter.ringTypes()}
 	if err := w.start(stream.Context(), req); err != nil {
 		return err
 	}

@@ -91,8 +91,9 @@ func BenchmarkApply(b *testing.B) {
 // follow reads events as they are added, like a watcher.
 func follow(ctx context.Context, r *Ring) {
 	buf := make([]Event, 64)
+	changed, unsubscribe := r.Subscribe(AllTypes)
+	defer unsubscribe()
 	for at, _ := r.After(0); ; {
-		changed := r.Changed()
 		n, _, ok := r.Read(at, buf)
 		at += Reading(n)
 		if !ok {

@@ -56,7 +56,21 @@ const (
 	RetryThrottled
 	// LeaderChanged means that a tenure of Detail.Server started.
 	LeaderChanged
+
+	typeCount // including zero, which is no type
 )
+
+// Types is a set of event types.
+type Types uint32
+
+// AllTypes is the set of all event types.
+const AllTypes Types = 1<<typeCount - 1
+
+// With returns the set with t added.
+func (s Types) With(t Type) Types { return s | 1<<t }
+
+// Has reports whether t is in the set.
+func (s Types) Has(t Type) bool { return s&(1<<t) != 0 }
 
 var typeNames = [...]string{
 	"unknown", "placed", "settled", "failed", "stopping", "removed", "member ended", "member joined", "member changed",
@@ -108,6 +122,11 @@ type Event struct {
 	Cut *Event
 	// Detail is nil for placement events and set for all other types. It must not be modified.
 	Detail *Detail
+}
+
+// isAmong reports whether the event or its Cut has one of the types.
+func (e *Event) isAmong(types Types) bool {
+	return types.Has(e.Type) || (e.Cut != nil && types.Has(e.Cut.Type))
 }
 
 // Detail holds the data of an event that is not about a single placement.

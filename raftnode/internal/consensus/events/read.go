@@ -38,6 +38,22 @@ func (r *Ring) After(index uint64) (at Reading, ok bool) {
 	return Reading(ext.first + uint64(n)), index >= ext.after
 }
 
+// Seek advances a cursor to the next event that has one of the types, itself or in its Cut. If there
+// is none, it returns the end of the ring in constant time. It never passes an evicted event that
+// may have had one of the types, so [Ring.Read] still reports that loss.
+func (r *Ring) Seek(at Reading, types Types) Reading {
+	ext, number := r.loadExtent(), uint64(at)
+	if ext.typesFrom(number)&types == 0 {
+		return Reading(ext.next)
+	}
+	for ; number < ext.next; number++ {
+		if k := r.tryGet(number); k == nil || k.isAmong(types) {
+			break
+		}
+	}
+	return Reading(number)
+}
+
 // Read copies up to len(to) events, starting at the cursor. through is the highest log index whose
 // events have now all been read. It is less than the last event's index if that index has more
 // events. ok is false if the events at the cursor were evicted.

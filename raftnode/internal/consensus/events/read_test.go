@@ -287,8 +287,9 @@ func TestRing_AnnounceWakesReaders(t *testing.T) {
 		woken := make(chan int, 10)
 		for i := range 3 {
 			go func() {
+				changed, unsubscribe := r.Subscribe(AllTypes)
+				defer unsubscribe()
 				for at := (Reading(0)); ; {
-					changed := r.Changed()
 					n, _, ok := r.Read(at, make([]Event, 10))
 					at += Reading(n)
 					if n > 0 || !ok {
@@ -316,6 +317,9 @@ func TestRing_AnnounceWakesReaders(t *testing.T) {
 		}
 		cancel()
 		synctest.Wait()
+		if groups := len(r.notifier.subscribers); groups != 0 {
+			t.Errorf("got %d groups of subscribers after all have canceled, want 0", groups)
+		}
 		fill(r, 10, "a") // no reader is waiting
 		fill(r, 11, "a")
 	})
