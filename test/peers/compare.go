@@ -80,7 +80,7 @@ func (c *comparison) run(ctx context.Context) error {
 		fmt.Println()
 	}
 	if len(c.figures.measures) > 0 {
-		c.figures.print()
+		c.figures.print(systemNames())
 	}
 	return cmp.Or(errors.Join(failures...), ctx.Err())
 }

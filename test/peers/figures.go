@@ -38,22 +38,22 @@ func (f *figures) recorder(system string) recorder {
 }
 
 // print prints a Markdown table with the median and the range of each measure and system.
-func (f *figures) print() {
+func (f *figures) print(systems []string) {
 	middle := func(values []float64) float64 { return median(values, func(v float64) float64 { return v }) }
 	fmt.Println("| measure | system | median | range | berth's figure |")
 	fmt.Println("|---|---|--:|--:|--:|")
 	for _, m := range f.measures {
 		berth := f.values[m]["berth"]
-		for _, s := range systems {
-			values, ratio := f.values[m][s.name], ""
+		for _, system := range systems {
+			values, ratio := f.values[m][system], ""
 			if len(values) == 0 {
 				continue
 			}
-			if s.name != "berth" && len(berth) > 0 && middle(values) > 0 {
+			if system != "berth" && len(berth) > 0 && middle(values) > 0 {
 				ratio = fmt.Sprintf("%.2f ×", middle(berth)/middle(values))
 			}
 			fmt.Printf("| %s | %s | "+m.format+" | "+m.format+" to "+m.format+" | %s |\n",
-				m.name, s.name, middle(values), slices.Min(values), slices.Max(values), ratio)
+				m.name, system, middle(values), slices.Min(values), slices.Max(values), ratio)
 		}
 	}
 }

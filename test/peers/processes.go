@@ -80,6 +80,26 @@ func (p *processes) pause(name string) error {
 	return err
 }
 
+// resume sends SIGCONT to a paused process.
+func (p *processes) resume(name string) error { return p.running[name].Signal(syscall.SIGCONT) }
+
+// terminate sends SIGTERM to a running process, and waits up to a minute for its exit.
+func (p *processes) terminate(ctx context.Context, name string) error {
+	c := p.running[name]
+	if err := c.Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	select {
+	case <-c.Done():
+		delete(p.running, name)
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("%s has not exited: %w", name, ctx.Err())
+	}
+}
+
 // Close kills all processes.
 func (p *processes) Close() {
 	for name := range p.running {
