@@ -195,10 +195,11 @@ func TestWatch_SleepingWatcherSendsMarks(t *testing.T) {
 // The ring evicts by the number of events and by their size. Neither resets a watcher that sleeps.
 func TestWatch_SleepingWatcherKeepsItsPosition(t *testing.T) {
 	const commitsPerRing = 64
-	longKey := strings.Repeat("k", placement.KeyBytesMax)
+	const largeBytes = 4096
+	large := fsm.Change{Type: fsm.MemberJoined, Member: &placement.Member{Address: strings.Repeat("a", largeBytes)}}
 	for name, entry := range map[string][]fsm.Change{
-		"many events": slices.Repeat([]fsm.Change{placed("a")}, events.EventsMax/commitsPerRing),
-		"long keys":   slices.Repeat([]fsm.Change{placed(longKey)}, events.TextBytesMax/len(longKey)/commitsPerRing),
+		"many events":  slices.Repeat([]fsm.Change{placed("a")}, events.EventsMax/commitsPerRing),
+		"large events": slices.Repeat([]fsm.Change{large}, events.TextBytesMax/largeBytes/commitsPerRing),
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
