@@ -37,6 +37,11 @@ class Copies:
                 identity, oldest = self._copies.popitem(last=False)
                 self._bytes -= _size_of(identity, oldest)
 
+    def clear(self) -> None:
+        with self._guard:
+            self._copies.clear()
+            self._bytes = 0
+
 
 def _size_of(identity: str, copy: Copy) -> int:
     return ENTRY_BYTES + _size_of_string(identity) + _size_of_string(copy.text or "")

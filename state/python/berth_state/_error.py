@@ -1,12 +1,53 @@
-"""The error of a call whose outcome is unknown."""
+"""The error of a call that has failed through no fault of its caller."""
 
 
 class StateError(Exception):
-    """Fail the request. Its change may be stored, now or later, so do not repeat or undo it."""
+    """Fail the request. If may_be_stored is true, do not repeat or undo its change.
+
+    may_be_stored is false only if the call has sent no write. Otherwise its change may be stored,
+    now or later.
+    """
 
     __module__ = "berth_state"  # the name in a traceback is the one to import
 
+    may_be_stored = True
 
-def database_error(statement: str, cause: Exception) -> StateError:
-    reason = str(cause).strip() or type(cause).__name__
-    return StateError(f"the database has failed to {statement}: {reason}")
+    def __init__(self, *args: object, may_be_stored: bool = True) -> None:
+        super().__init__(*args)
+        self.may_be_stored = may_be_stored
+
+
+def not_stored(message: str) -> StateError:
+    return StateError(message, may_be_stored=False)
+
+
+def closed_error(kind: str) -> StateError:
+    return not_stored(f"the State of {kind} is closed")
+
+
+def copy_of(error: StateError, *, has_sent: bool = True) -> StateError:
+    """Returns the error for one of several callers, which has_sent a part of the failed write.
+
+    A shared exception would collect the traceback of each caller that raises it.
+    """
+    copy = StateError(*error.args, may_be_stored=error.may_be_stored and has_sent)
+    copy.__cause__ = error.__cause__
+    return copy
+
+
+def database_error(statement: str, cause: Exception, *, is_sent: bool) -> StateError:
+    return StateError(
+        f"the database has failed to {statement}: {reason_of(cause)}",
+        may_be_stored=is_sent and statement == "write",
+    )
+
+
+def reason_of(cause: Exception) -> str:
+    return str(cause).strip() or type(cause).__name__
+
+
+def class_of(value: object) -> str:
+    """Names a class with its package, because many drivers have a Connection or a Pool."""
+    package = value.__class__.__module__.partition(".")[0]
+    name = value.__class__.__name__
+    return name if package == "builtins" else f"{package}.{name}"

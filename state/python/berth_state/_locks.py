@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from weakref import WeakValueDictionary
 
-from ._error import StateError
+from ._error import not_stored
 from ._limits import TIMEOUT_SECONDS
 
 
@@ -21,7 +21,7 @@ class Locks:
             lock = self._locks.setdefault(identity, threading.Lock())
         # Nothing can interrupt the holder's statement. If that hangs, the other threads stay free.
         if not lock.acquire(timeout=TIMEOUT_SECONDS):
-            raise StateError(f"{identity} is still busy after {TIMEOUT_SECONDS} s")
+            raise not_stored(f"{identity} is still busy after {TIMEOUT_SECONDS} s")
         try:
             yield
         finally:

@@ -35,7 +35,7 @@ func closedIdleConnection(s *session) {
 	s.add("a").wantItems("a")
 	if s.is(onPostgres) {
 		s.exec(`SELECT pg_terminate_backend(pid, 20000) FROM pg_stat_activity
-			WHERE query LIKE '%{table}%' AND pid <> pg_backend_pid()`)
+			WHERE (query LIKE '%{table}%' OR application_name = '{table}') AND pid <> pg_backend_pid()`)
 		s.eventually("the connection is still open", func() bool { return s.relays.Load() == 0 })
 	} else {
 		s.cut()

@@ -6,6 +6,7 @@ time.
 """
 
 import asyncio
+import os
 import resource
 import sys
 from collections.abc import Iterator
@@ -20,6 +21,7 @@ from berth_state import AsyncState, State
 
 CALLERS = 256
 ROW = (1, 0, None)
+QUIET_SOCKET, _ = os.pipe()
 
 
 class EmptyConnection:
@@ -34,6 +36,9 @@ class EmptyConnection:
 
     def fetchone(self) -> object:
         return ROW
+
+    def fileno(self) -> int:
+        return QUIET_SOCKET
 
     def ignore(self, *_: object) -> None:
         pass

@@ -26,6 +26,7 @@ class Session:
 
     pool: Any  # with threads, the function that connects
     table: str
+    kind: str
     initial: Any
     options: dict[str, Any]
     state: Any = None
@@ -37,6 +38,7 @@ class Order(NamedTuple):
 
     pool: Any
     table: str
+    kind: str
     initial: Any
     options: dict[str, Any]
     state: Any
@@ -63,6 +65,7 @@ def connector(target: Target, **settings: Any) -> Callable[[], Any]:
 
 async def create_pool(target: Target, **settings: Any) -> Any:
     url = f"postgres://{target.user}@127.0.0.1:{target.port}/postgres?sslmode=disable"
+    url += f"&application_name={target.table}"  # lets a row find the connections
     return await asyncpg.create_pool(url, min_size=0, **settings)
 
 

@@ -8,6 +8,7 @@ import json
 import re
 import sys
 import threading
+import warnings
 from typing import Any
 
 from berth_state import AsyncState, State
@@ -16,7 +17,7 @@ import actions
 import deadlines
 import groups
 import variants
-from session import Order, Session, Target, awaited, connector, create_pool
+from session import Order, Session, Target, awaited, connector, create_pool, then
 
 ACTIONS = actions.ACTIONS | deadlines.ACTIONS | groups.ACTIONS
 VARIANTS = variants.VARIANTS | deadlines.VARIANTS | groups.VARIANTS
@@ -32,12 +33,22 @@ def report(order: Any, **result: object) -> None:
 
 
 def report_error(order: Any, error: Exception) -> None:
-    report(order, error=f"{type(error).__name__}: {error}")
+    may_be_stored = getattr(error, "may_be_stored", None)
+    report(order, error=f"{type(error).__name__}: {error}", mayBeStored=may_be_stored)
 
 
 def start_action(order: Any) -> Any:
-    session = vars(sessions[order["session"]])
-    return ACTIONS[order["action"]](Order(**session, headers=order["headers"], arg=order["arg"]))
+    session = sessions[order["session"]]
+    if order["action"] == "reopen":
+        return open_state(session)
+    action = ACTIONS[order["action"]]
+    return action(Order(**vars(session), headers=order["headers"], arg=order["arg"]))
+
+
+def open_state(session: Session) -> Any:
+    opener: Any = AsyncState.open if DRIVER == "asyncpg" else State
+    opened = opener(session.pool, session.kind, session.initial, **session.options)
+    return then(opened, lambda state: setattr(session, "state", state))
 
 
 def parse_opening(arg: Any) -> tuple[Session, Target]:
@@ -46,7 +57,7 @@ def parse_opening(arg: Any) -> tuple[Session, Target]:
     options = {"table": target.table}
     for name, value in arg.get("options", {}).items():
         options[re.sub("([A-Z])", r"_\1", name).lower()] = value
-    return Session(None, target.table, {"items": []}, options), target
+    return Session(None, target.table, target.kind, {"items": []}, options), target
 
 
 def open_for_threads(order: Any) -> None:
@@ -54,7 +65,7 @@ def open_for_threads(order: Any) -> None:
     session.pool = connector(target)
     if target.variant:
         VARIANTS[target.variant](session, target)
-    session.state = State(session.pool, target.kind, session.initial, **session.options)
+    open_state(session)
     sessions[order["session"]] = session
 
 
@@ -63,9 +74,7 @@ async def open_for_asyncio(order: Any) -> None:
     session.pool = await create_pool(target)
     if target.variant:
         await awaited(VARIANTS[target.variant](session, target))
-    session.state = await AsyncState.open(
-        session.pool, target.kind, session.initial, **session.options
-    )
+    await open_state(session)
     sessions[order["session"]] = session
 
 
@@ -86,6 +95,8 @@ async def run_in_task(order: Any) -> None:
 
 
 def main() -> None:
+    # As in a strict test suite, which the library must not fail without a need.
+    warnings.filterwarnings("error", "the kind ")
     loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, daemon=True).start()
     running = []  # keeps the tasks alive

@@ -1,10 +1,17 @@
 """The pools, connections and options with which the rows of the table can open a State."""
 
+import json
+from collections.abc import Callable
 from typing import Any
 
+import psycopg.adapt
+import psycopg2.extensions
 import pymysql.cursors
+from berth_state.testing import memory
 
 from session import Session, Target, Variant, connector, create_pool
+
+TEXT_OID = 25
 
 
 async def one_connection(session: Session, target: Target) -> None:
@@ -38,9 +45,83 @@ def kept_connection(session: Session, target: Target) -> None:
     session.pool = connect
 
 
+def query_timeout(session: Session, target: Target) -> None:
+    session.pool = connector(target, read_timeout=5)
+
+
+class Latin1Loader(psycopg.adapt.Loader):
+    def load(self, data: Any) -> str:
+        return bytes(data).decode("latin-1")
+
+
+def own_decoder(session: Session, target: Target) -> None:
+    """The application decodes its texts as Latin-1."""
+
+    def connect() -> Any:
+        connection = connector(target)()
+        if target.driver == "pymysql":
+            blob = pymysql.FIELD_TYPE.BLOB
+            connection.decoders = {blob: lambda data: data.decode("latin-1")}
+        elif target.driver == "psycopg":
+            connection.adapters.register_loader("text", Latin1Loader)
+        else:
+            extensions: Any = psycopg2.extensions
+            caster = extensions.new_type(
+                (TEXT_OID,), "LATIN1", lambda text, _: text and text.encode().decode("latin-1")
+            )
+            extensions.register_type(caster, connection)
+        return connection
+
+    session.pool = connect
+
+
+def scalar_rows(session: Session, target: Target) -> None:
+    session.pool = connector(target, row_factory=lambda _: lambda values: values[0])
+
+
+async def json_codec(session: Session, target: Target) -> None:
+    """The recipe of asyncpg's manual for JSON columns."""
+
+    async def init(connection: Any) -> None:
+        for name in ("json", "jsonb"):
+            await connection.set_type_codec(
+                name, encoder=json.dumps, decoder=json.loads, schema="pg_catalog"
+            )
+
+    session.pool = await create_pool(target, init=init)
+
+
+def pooled_connection(session: Session, target: Target) -> None:
+    """Has the mark of psycopg_pool, which Debian 12 lacks."""
+
+    def connect() -> Any:
+        connection = connector(target)()
+        connection._pool = object()
+        return connection
+
+    session.pool = connect
+
+
+def in_memory(session: Session, _: Target) -> None:
+    session.pool = memory()
+
+
+def migrating(migrate: Callable[[Any], object]) -> Variant:
+    return lambda session, _: session.options.update(migrate=migrate)
+
+
 VARIANTS: dict[str, Variant] = {
     "one-connection": one_connection,
     "no-autocommit": no_autocommit,
     "unusual-settings": unusual_settings,
     "kept-connection": kept_connection,
+    "query-timeout": query_timeout,
+    "own-decoder": own_decoder,
+    "scalar-rows": scalar_rows,
+    "json-codec": json_codec,
+    "pooled-connection": pooled_connection,
+    "memory": in_memory,
+    "migrate": migrating(lambda cart: cart["items"].append("migrated")),
+    "migrate-reducer": migrating(lambda cart: {**cart, "limit": 10}),
+    "migrate-set": migrating(lambda cart: cart["items"].append({1})),
 }

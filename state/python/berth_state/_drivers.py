@@ -1,0 +1,148 @@
+"""What differs between psycopg 2, psycopg 3 and PyMySQL.
+
+The application's settings for its own queries must not change what is stored. So each driver
+bypasses those that convert texts or rows. It keeps the class of the cursors, which may trace them.
+"""
+
+import math
+from collections.abc import Callable
+from contextlib import suppress
+from importlib import import_module
+from typing import Any
+
+from ._error import class_of, database_error
+from ._log import logger
+from ._sql import MYSQL, MYSQL_LOCK_TIMEOUTS, POSTGRES, number_arguments
+from ._steps import Query, Result
+
+POSTGRES_IDLE = 0  # libpq's PQTRANS_IDLE
+MYSQL_IN_TRANS = 1  # a flag of the server's status
+
+ADVICE = "write def connect(): return psycopg.connect(url), or use psycopg2 or pymysql"
+
+
+class Driver:
+    """Has the defaults, which are those of PostgreSQL."""
+
+    def __init__(self, table: str) -> None:
+        self._table = table
+
+    def prepare(self, connection: Any) -> None:
+        connection.autocommit = True
+
+    def execute(self, connection: Any, query: Query) -> Result:
+        with connection.cursor() as cursor:
+            if query.statement == "load":
+                self._reset_decoders(cursor)
+            cursor.execute(self._sql_for(cursor, query), query.arguments)
+            row = cursor.fetchone() if query.statement == "load" else None
+            if isinstance(row, dict):  # connect has chosen that form of rows
+                row = tuple(row.values())
+            return Result(row, cursor.rowcount)
+
+    def is_in_transaction(self, connection: Any) -> bool:
+        """Each driver has the status from the last response, so this costs no round trip."""
+        return bool(connection.info.transaction_status != POSTGRES_IDLE)
+
+    def socket_of(self, connection: Any) -> int:
+        return int(connection.fileno())
+
+    def _reset_decoders(self, cursor: Any) -> None:
+        pass
+
+    def _sql_for(self, cursor: Any, query: Query) -> str:
+        return POSTGRES[query.statement].format(table=self._table)
+
+
+class Psycopg2(Driver):
+    def _reset_decoders(self, cursor: Any) -> None:
+        extensions = import_module("psycopg2.extensions")
+        with suppress(TypeError):  # it takes no tracer's proxy for a cursor
+            extensions.register_type(extensions.UNICODE, cursor)
+
+
+class Psycopg3(Driver):
+    def _reset_decoders(self, cursor: Any) -> None:
+        cursor.row_factory = import_module("psycopg.rows").tuple_row
+        cursor.adapters.register_loader("text", import_module("psycopg.types.string").TextLoader)
+
+    def _sql_for(self, cursor: Any, query: Query) -> str:
+        sql = super()._sql_for(cursor, query)
+        is_raw = any(base.__name__ == "RawCursor" for base in cursor.__class__.__mro__)
+        return number_arguments(sql) if is_raw else sql
+
+
+class PyMySQL(Driver):
+    def prepare(self, connection: Any) -> None:
+        connection.autocommit(True)
+        self._limit_waits_for_locks(connection)
+
+    def execute(self, connection: Any, query: Query) -> Result:
+        arguments = tuple(a.encode().hex() if isinstance(a, str) else a for a in query.arguments)
+        # Without decoders, a value arrives as bytes, and a number as a string.
+        decoders, connection.decoders = connection.decoders, {}
+        try:
+            return super().execute(connection, query._replace(arguments=arguments))
+        finally:
+            connection.decoders = decoders
+
+    def is_in_transaction(self, connection: Any) -> bool:
+        return bool(connection.server_status & MYSQL_IN_TRANS)
+
+    def socket_of(self, connection: Any) -> int:
+        return int(connection._sock.fileno())
+
+    def _sql_for(self, cursor: Any, query: Query) -> str:
+        return MYSQL[query.statement].format(table=self._table)
+
+    def _limit_waits_for_locks(self, connection: Any) -> None:
+        """read_timeout only closes the socket, which a server that waits does not notice."""
+        if seconds := getattr(connection, "_read_timeout", None):
+            # A proxy may reject these settings, and the State works without them.
+            with suppress(Exception), connection.cursor() as cursor:
+                cursor.execute(MYSQL_LOCK_TIMEOUTS.format(seconds=math.ceil(seconds)))
+
+
+DRIVERS: dict[str, type[Driver]] = {"psycopg2": Psycopg2, "psycopg": Psycopg3, "pymysql": PyMySQL}
+
+
+def check_function(connect: object) -> None:
+    if not callable(connect):
+        raise TypeError(
+            f"{class_of(connect)} is not supported: "
+            f"pass a function, not a connection, a pool or a URL: {ADVICE}"
+        )
+
+
+def driver_of(connect: Callable[[], Any], table: str) -> Driver:
+    """Also checks that each call of connect opens a connection."""
+    try:
+        first, second = connect(), connect()
+    except Exception as error:
+        raise database_error("connect", error, is_sent=False) from error
+    if first is second:
+        raise TypeError(f"connect must return a new connection each time: {ADVICE}")
+    _warn_of_pool(first)
+    close(first)
+    close(second)
+
+    for base in first.__class__.__mro__:
+        package = base.__module__.partition(".")[0]
+        if package in DRIVERS:
+            return DRIVERS[package](table)
+    raise TypeError(f"connect has returned a {class_of(first)}, which is not supported: {ADVICE}")
+
+
+def _warn_of_pool(connection: Any) -> None:
+    """psycopg_pool marks its connections, and does not replace one that its borrower closes."""
+    if getattr(connection, "_pool", None) is not None:
+        logger.warning(
+            "connect takes its connections from a pool, which the State will drain: open new ones. "
+            "In Django, pass "
+            "lambda: connection.Database.connect(**connection.get_connection_params())"
+        )
+
+
+def close(connection: Any) -> None:
+    with suppress(Exception):  # it may be broken, or None
+        connection.close()

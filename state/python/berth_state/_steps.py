@@ -1,0 +1,57 @@
+"""Lets threads and asyncio share the functions that have the rules.
+
+Such a function does no I/O. It yields a Query where it would wait, and gets the Result or the
+StateError back.
+"""
+
+from collections.abc import Awaitable, Callable, Generator
+from typing import Any, NamedTuple, TypeVar
+
+from ._error import StateError
+from ._sql import Statement
+
+R = TypeVar("R")
+
+
+class Query(NamedTuple):
+    statement: Statement
+    arguments: tuple[Any, ...] = ()
+    delay: float = 0  # the seconds to wait first
+
+
+class Result(NamedTuple):
+    row: tuple[Any, ...] | None = None  # of a load
+    changed_rows: int = 0
+
+
+Steps = Generator[Query, Result, R]
+
+
+def run(steps: Steps[R], perform: Callable[[Query], Result]) -> R:
+    try:
+        query = next(steps)
+        while True:
+            try:
+                result = perform(query)
+            except StateError as error:
+                query = steps.throw(error)
+            else:
+                query = steps.send(result)
+    except StopIteration as end:
+        value: R = end.value
+        return value
+
+
+async def run_async(steps: Steps[R], perform: Callable[[Query], Awaitable[Result]]) -> R:
+    try:
+        query = next(steps)
+        while True:
+            try:
+                result = await perform(query)
+            except StateError as error:
+                query = steps.throw(error)
+            else:
+                query = steps.send(result)
+    except StopIteration as end:
+        value: R = end.value
+        return value
