@@ -21,7 +21,7 @@ import * as groups from "./groups.js";
  * @property {any} options
  * @property {any} notes what a variant keeps for its actions
  *
- * @typedef {(session: Session, target: Target) => unknown} Variant modifies a session before its State opens
+ * @typedef {(session: Session, target: Target) => void | Promise<void>} Variant modifies a session before its State opens
  */
 
 const actions = { ...basics.actions, ...deadlines.actions, ...groups.actions };
