@@ -3,6 +3,7 @@
 import threading
 
 from ._error import closed_error
+from ._turns import Turn
 
 
 class Gate:
@@ -13,13 +14,15 @@ class Gate:
         self._running = 0
         self._waiting: list[threading.Event] = []  # one for each call of close
 
-    def __enter__(self) -> None:
+    def enter(self, own: Turn | None) -> None:
+        """own is the turn in the call's headers. close lets on_deadline finish its turn."""
         with self._guard:
-            if not self._is_open:
+            is_in_turn = own is not None and not own.has_ended
+            if not self._is_open and not is_in_turn:
                 raise closed_error(self._kind)
             self._running += 1
 
-    def __exit__(self, *_: object) -> None:
+    def leave(self) -> None:
         with self._guard:
             self._running -= 1
             while self._waiting and not self._running:

@@ -1,7 +1,7 @@
 """Lets threads and asyncio share the functions that have the rules.
 
-Such a function does no I/O. It yields a Query where it would wait, and gets the Result or the
-StateError back.
+Such a function does no I/O. It yields a step, such as a Query, where it would wait, and gets
+the Result or the StateError back.
 """
 
 from collections.abc import Awaitable, Callable, Generator
@@ -11,6 +11,7 @@ from ._error import StateError
 from ._sql import Statement
 
 R = TypeVar("R")
+S = TypeVar("S")
 
 
 class Query(NamedTuple):
@@ -27,31 +28,31 @@ class Result(NamedTuple):
 Steps = Generator[Query, Result, R]
 
 
-def run(steps: Steps[R], perform: Callable[[Query], Result]) -> R:
+def run(steps: Generator[S, Result, R], perform: Callable[[S], Result]) -> R:
     try:
-        query = next(steps)
+        step = next(steps)
         while True:
             try:
-                result = perform(query)
+                result = perform(step)
             except StateError as error:
-                query = steps.throw(error)
+                step = steps.throw(error)
             else:
-                query = steps.send(result)
+                step = steps.send(result)
     except StopIteration as end:
         value: R = end.value
         return value
 
 
-async def run_async(steps: Steps[R], perform: Callable[[Query], Awaitable[Result]]) -> R:
+async def run_async(steps: Generator[S, Result, R], perform: Callable[[S], Awaitable[Result]]) -> R:
     try:
-        query = next(steps)
+        step = next(steps)
         while True:
             try:
-                result = await perform(query)
+                result = await perform(step)
             except StateError as error:
-                query = steps.throw(error)
+                step = steps.throw(error)
             else:
-                query = steps.send(result)
+                step = steps.send(result)
     except StopIteration as end:
         value: R = end.value
         return value
