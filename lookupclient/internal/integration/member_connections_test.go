@@ -379,12 +379,12 @@ func TestConnections_SpreadForReturningServer(t *testing.T) {
 func TestConnections_NoneToBusyLeader(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *countedFleet) {
 		old := f.c.Leader(nil)
-		old.Kill()
 		for _, m := range f.members {
 			for _, s := range f.c.Others(old) {
 				f.c.Network.Delay(m.name, s.Host, 600*time.Millisecond)
 			}
 		}
+		f.c.Network.Kill(old.Host)
 		f.awaitLeader(old)
 		time.Sleep(600 * time.Millisecond) // a dial that has begun by now completes
 		f.wantOpened(0)
@@ -395,11 +395,22 @@ func TestConnections_NoneToBusyLeader(t *testing.T) {
 func TestConnections_FirewallForgetsAll(t *testing.T) {
 	forEachSize(t, func(t *testing.T, f *countedFleet) {
 		for _, m := range f.members {
-			for _, s := range f.c.Servers { // two connections in a row then take most of what is left of the lease
-				f.c.Network.Delay(m.name, s.Host, 90*time.Millisecond)
-				f.c.Network.Delay(s.Host, m.name, 90*time.Millisecond)
-			}
 			m.forget(f.c.Servers...)
+		}
+		const step = 10 * time.Millisecond
+		searched := map[string]time.Duration{}
+		for range 5 * time.Second / step {
+			time.Sleep(step)
+			for _, m := range f.members {
+				if m.State().Server == "" {
+					searched[m.name] += step
+				}
+			}
+		}
+		for name, took := range searched {
+			if most := 600 * time.Millisecond; took > most { // a relay begins after 500 ms
+				t.Errorf("%s has searched for %v, want at most %v", name, took, most)
+			}
 		}
 		f.wantLeasesKept()
 	})
