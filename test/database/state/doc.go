@@ -3,7 +3,7 @@
 //
 // TestTraps runs one table for each language and driver. Its rows give orders to a subject: a process
 // that makes the library's calls, and reports their results. The directory services has the manual's
-// samples, which run behind real agents.
+// samples, which run behind real agents. TestRecipes runs the manual's code as it is printed.
 //
 // TEST_LONG=1 adds TestMutants, which removes each rule from the libraries, and expects its row to fail.
 package state

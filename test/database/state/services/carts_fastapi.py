@@ -14,6 +14,7 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with asyncpg.create_pool(os.environ["DATABASE_URL"], timeout=3) as pool:
         app.state.carts = await AsyncState.open(pool, "cart", {"items": []})
         yield
+        await app.state.carts.close()
 
 
 app = FastAPI(lifespan=lifespan)
