@@ -10,10 +10,7 @@ import (
 
 const (
 	// settingsMaxAge is how long an agent uses a kind's settings before it reads them again.
-	settingsMaxAge = time.Second
-	// settingsWait is how long after the start of that read requests wait for it. Then they use the
-	// previous settings: many create no key after all, and an outage must not hold those up.
-	settingsWait    = 250 * time.Millisecond
+	settingsMaxAge  = time.Second
 	settingsTimeout = 10 * time.Second
 )
 
@@ -26,9 +23,9 @@ type settingsCache struct {
 }
 
 type cachedSettings struct {
-	settings lookupclient.KindInfo
-	readAt   time.Time       // when the last read began, even if it failed
-	reading  context.Context // nil unless a read is in flight; done when requests stop waiting for it
+	settings  lookupclient.KindInfo
+	readAt    time.Time // when the last read ended, even if it failed
+	isReading bool
 }
 
 func newSettingsCache(client *lookupclient.Client) *settingsCache {
@@ -56,7 +53,8 @@ func (c *settingsCache) Clear() {
 	clear(c.kinds)
 }
 
-// Load returns the settings of a stored kind. It blocks for at most settingsWait.
+// Load returns the last known settings of a stored kind. It refreshes them in the background, because
+// many requests create no key after all, and must not wait for the cluster.
 func (c *settingsCache) Load(kind string) (settings lookupclient.KindInfo, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -64,32 +62,22 @@ func (c *settingsCache) Load(kind string) (settings lookupclient.KindInfo, ok bo
 	if cached == nil {
 		return settings, false
 	}
-	if cached.reading == nil && time.Since(cached.readAt) >= settingsMaxAge {
-		c.startRead(kind, cached)
-	}
-	if reading := cached.reading; reading != nil {
-		c.mu.Unlock()
-		<-reading.Done()
-		c.mu.Lock()
+	if !cached.isReading && time.Since(cached.readAt) >= settingsMaxAge {
+		cached.isReading = true
+		go c.refresh(kind, cached)
 	}
 	return cached.settings, true
 }
 
-// startRead updates cached in the background. The caller holds mu.
-func (c *settingsCache) startRead(kind string, cached *cachedSettings) {
-	reading, endWait := context.WithTimeout(context.Background(), settingsWait)
-	cached.reading, cached.readAt = reading, time.Now()
-	go func() {
-		defer endWait()
-		ctx, cancel := context.WithTimeout(context.Background(), settingsTimeout)
-		defer cancel()
-		settings, found, _ := c.client.Kind(ctx, kind) // a placement reports an outage
+func (c *settingsCache) refresh(kind string, cached *cachedSettings) {
+	ctx, cancel := context.WithTimeout(context.Background(), settingsTimeout)
+	defer cancel()
+	settings, found, _ := c.client.Kind(ctx, kind) // a placement reports an outage
 
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		cached.reading = nil
-		if found {
-			cached.settings = settings
-		}
-	}()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	cached.isReading, cached.readAt = false, time.Now()
+	if found {
+		cached.settings = settings
+	}
 }

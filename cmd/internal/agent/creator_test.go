@@ -4,14 +4,17 @@ package agent
 
 import (
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 )
@@ -67,11 +70,15 @@ func TestCreate_ChecksStrategyAfterRestart(t *testing.T) {
 	})
 }
 
-// setDocKind changes the settings of the kind doc, and waits until the agents' copies are out of date.
-func (l *lab) setDocKind(update lookupclient.KindUpdate) {
+// setDocKind changes the settings of the kind doc, and makes some agents read them.
+func (l *lab) setDocKind(update lookupclient.KindUpdate, readers ...*labAgent) {
 	l.Helper()
 	if _, err := l.cluster.Client().SetKind(l.Context(), "doc", update); err != nil {
 		l.Fatal(err)
+	}
+	time.Sleep(time.Second)
+	for _, a := range readers {
+		a.want(200, "POST", "/docs")
 	}
 	time.Sleep(time.Second)
 }
@@ -81,6 +88,27 @@ func (a *labAgent) wantCreator(key, want string) {
 	a.lab.Helper()
 	if got := a.want(200, "POST", "/docs?id="+key); got != want {
 		a.lab.Errorf("doc/%s: got the response %q, want that of %s", key, got, want)
+	}
+}
+
+// wantEcho sends a request that creates no key, and checks that a's own service gets the whole body.
+func (a *labAgent) wantEcho(size int, chunked bool) {
+	l := a.lab
+	l.Helper()
+	sent := strings.Repeat("x", size)
+	var body io.Reader = strings.NewReader(sent)
+	if chunked {
+		body = io.MultiReader(body) // hides the length
+	}
+	client := http.Client{Transport: &http.Transport{DialContext: l.dialFrom("user"), DisableKeepAlives: true}}
+	resp, err := client.Post("http://"+a.config.Listen+"/docs", "text/plain", body)
+	if err != nil {
+		l.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if got, err := io.ReadAll(resp.Body); resp.StatusCode != 200 || string(got) != a.name+sent {
+		l.Errorf("%d bytes, chunked=%t: got %d with %d bytes %.60q (%v), want the echo of %s",
+			size, chunked, resp.StatusCode, len(got), got, err, a.name)
 	}
 }
 
@@ -96,13 +124,15 @@ func TestCreate_GoesToRequiredLabel(t *testing.T) {
 		}
 		a.wantCreator("before", "a")
 
-		l.setDocKind(lookupclient.KindUpdate{Require: map[string]string{"zone": "a"}})
+		l.setDocKind(lookupclient.KindUpdate{Require: map[string]string{"zone": "a"}}, a)
 		for i := range 30 {
 			a.wantCreator(fmt.Sprint(i), "chosen")
 		}
-		l.setDocKind(lookupclient.KindUpdate{Require: map[string]string{"zone": "b"}})
-		a.want(503, "POST", "/docs?id=nowhere")
-		l.setDocKind(lookupclient.KindUpdate{Require: map[string]string{}})
+		// A gateway knows no settings, and may choose any agent.
+		if got := a.want(200, "POST", "/docs?id=forwarded", headerRoute, anyCopyPrefix+"1"); got != "chosen" {
+			l.Errorf("a forwarded creation: got the response %q, want that of chosen", got)
+		}
+		l.setDocKind(lookupclient.KindUpdate{Require: map[string]string{}}, a)
 		a.wantCreator("after", "a")
 	})
 }
@@ -119,12 +149,12 @@ func TestCreate_KeepsToMemberCapacity(t *testing.T) {
 		a1.wantCreator("3", "a2") // the running creation counts
 		running.Wait()
 		a1.wantCreator("4", "a2")
-		a1.want(503, "POST", "/docs?id=5")
+		a1.want(502, "POST", "/docs?id=5")
 	})
 }
 
-// The cluster counts a released key until its hook has returned, and the release has committed.
-func TestCreate_WaitsForReleaseAtMemberCapacity(t *testing.T) {
+// The cluster counts a released key until its hook has returned.
+func TestCreate_CountsKeysThatStop(t *testing.T) {
 	runLab(t, func(l *lab) {
 		a1 := l.newScriptedAgent("a1")
 		a1.config.Hooks, a1.handle = "/berth", delay("deactivate", time.Second)
@@ -134,39 +164,84 @@ func TestCreate_WaitsForReleaseAtMemberCapacity(t *testing.T) {
 		a1.wantCreator("1", "a1")
 		a1.want(200, "DELETE", "/docs/1")
 		time.Sleep(100 * time.Millisecond)
-		a1.wantCreator("2", "a1")
+		a1.wantCreator("2", "a2")
+		time.Sleep(2 * time.Second)
+		a1.wantCreator("3", "a1")
 	})
 }
 
-func TestCreate_WaitsForMinMembers(t *testing.T) {
+// Most requests that match a catch-all create no key, and so need no eligible agent.
+func TestCreate_ServesIfNoAgentIsEligible(t *testing.T) {
+	for name, test := range map[string]struct {
+		update lookupclient.KindUpdate
+		isFull bool
+	}{
+		"capacity":    {update: lookupclient.KindUpdate{MemberCapacity: new(1)}, isFull: true},
+		"labels":      {update: lookupclient.KindUpdate{Require: map[string]string{"zone": "a"}}},
+		"min-members": {update: lookupclient.KindUpdate{MinMembers: new(3)}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLab(t, func(l *lab) {
+				l.setDocKind(test.update)
+				a1, a2 := l.newScriptedAgent("a1").start(), l.newScriptedAgent("a2").start()
+				if test.isFull {
+					a1.wantCreator("1", "a1")
+					a2.wantCreator("2", "a2")
+				}
+				for _, size := range []int{0, 10, httproute.ReplayBytesDefault, httproute.ReplayBytesDefault + 1} {
+					for _, chunked := range []bool{false, true} {
+						time.Sleep(2 * time.Second) // so that a1 tries a2 again
+						a1.wantEcho(size, chunked)
+					}
+				}
+				// A gateway, or an agent of any version that is full or stops, cannot serve it instead.
+				time.Sleep(2 * time.Second)
+				a1.want(200, "POST", "/docs", headerRoute, anyCopyPrefix+"1")
+			})
+		})
+	}
+}
+
+func TestCreate_KeepsOwnCapacityIfNoAgentIsEligible(t *testing.T) {
 	runLab(t, func(l *lab) {
-		l.setDocKind(lookupclient.KindUpdate{MinMembers: new(2)})
-		a1 := l.newScriptedAgent("a1").start()
-		a1.want(503, "POST", "/docs?id=1")
-		l.newScriptedAgent("a2").start()
-		time.Sleep(time.Second)
+		l.setDocKind(lookupclient.KindUpdate{MemberCapacity: new(1)})
+		a1, a2 := l.newScriptedAgent("a1"), l.newScriptedAgent("a2")
+		a1.config.Member.Capacity = 1
+		a1.start().wantCreator("1", "a1")
+		a1.want(503, "POST", "/docs")
+		a2.start().wantCreator("2", "a2")
+		a1.wantCreator("", "a2")
+	})
+}
+
+func TestCreate_SparesPeersThatAreFull(t *testing.T) {
+	runLab(t, func(l *lab) {
+		l.setDocKind(lookupclient.KindUpdate{MemberCapacity: new(1)})
+		a1, a2 := l.newScriptedAgent("a1").start(), l.newScriptedAgent("a2")
+		a2.config.AccessLog = true
 		a1.wantCreator("1", "a1")
-	})
-}
-
-func TestCreate_NoticesAnotherStrategy(t *testing.T) {
-	runLab(t, func(l *lab) {
-		a1 := l.newScriptedAgent("a1").start()
-		l.newScriptedAgent("a2").start()
-		for i := range 10 {
-			a1.wantCreator(fmt.Sprint(i), "a1")
-			l.setDocKind(lookupclient.KindUpdate{Strategy: "rendezvous"})
+		a2.start().wantCreator("2", "a2")
+		for range 20 {
+			a1.wantCreator("", "a1")
+		}
+		a2.want(200, "DELETE", "/docs/2")
+		time.Sleep(2 * time.Second)
+		a1.wantCreator("3", "a2")
+		a2.stop()
+		if got := strings.Count(a2.log.String(), "status=421"); got != 1 {
+			l.Errorf("a2 declined %d requests, want 1", got)
 		}
 	})
 }
 
-// An agent may lack the role to undo a change, so it must not try while its keys still reach it.
+// An agent may lack the role to undo a change, so it must not try until a key has gone elsewhere.
 func TestCreate_LeavesHarmlessChanges(t *testing.T) {
 	runLab(t, func(l *lab) {
 		a1 := l.newScriptedAgent("a1").start()
+		l.newScriptedAgent("a2").start()
 		a1.wantCreator("1", "a1")
-		l.setDocKind(lookupclient.KindUpdate{Strategy: "rendezvous", Rebalance: new(true)})
-		a1.wantCreator("2", "a1")
+		l.setDocKind(lookupclient.KindUpdate{Strategy: "rendezvous", Rebalance: new(true)}, a1)
+		a1.wantCreator("", "a1")
 		got, _, err := l.cluster.Client().Kind(l.Context(), "doc")
 		if got.Strategy != "rendezvous" || !got.Rebalance {
 			l.Errorf("got the settings %+v (%v), want those of the operator", got, err)
@@ -185,8 +260,8 @@ func TestCreate_UsesLastSettingsInOutage(t *testing.T) {
 			time.Sleep(time.Second)
 			begin := time.Now()
 			a1.want(200, "POST", "/docs")
-			if took := time.Since(begin); took > 300*time.Millisecond {
-				l.Errorf("a request without a new key took %v, want at most 300ms", took)
+			if took := time.Since(begin); took > 50*time.Millisecond {
+				l.Errorf("a request without a new key took %v, want no wait", took)
 			}
 		}
 	})

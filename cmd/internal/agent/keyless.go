@@ -22,8 +22,8 @@ import (
 )
 
 // This file serves requests without a key. If its own service cannot take one, an agent forwards it to
-// the others, with the routing header "any;attempt=ID". They never forward it again, and decline it by
-// echoing the ID. An agent that predates this drops the header, and serves the request.
+// the others, with the routing header "any;attempt=ID". They forward it again only as an offer, and
+// decline it by echoing the ID. An agent that predates this drops the header, and serves the request.
 
 const (
 	anyCopyPrefix    = "any;attempt="
@@ -37,42 +37,50 @@ var errNoInstance = errors.New("no instance of the service can take the request"
 func (f *frontend) serveKeyless(w http.ResponseWriter, req *http.Request, to routes.Target) {
 	attempt, forwarded := strings.CutPrefix(req.Header.Get(headerRoute), anyCopyPrefix)
 	delete(req.Header, headerRoute)
+	isOffer := forwarded && strings.HasPrefix(attempt, offerPrefix)
+	err := f.tryLocally(w, req, to, true)
+	if errors.Is(err, errNotEligible) && !isOffer {
+		if f.offer(w, req, to) {
+			return
+		}
+		err = f.tryLocally(w, req, to, false)
+	}
 	switch {
-	case f.tryLocally(w, req, to):
+	case err == nil:
 	case forwarded:
 		w.Header().Set(headerNotHandled, attempt)
 		w.Header().Set("Cache-Control", "no-store")
 		w.WriteHeader(http.StatusMisdirectedRequest)
 	default:
-		transport := anyCopyTransport{transport: f.transport, peers: f.peers, kind: to.ID.Kind}
-		if to.Creation != nil {
-			transport.preferred = f.creator.requiredLabels(to.Creation.Kind)
-		}
-		proxy := httpproxy.Proxy{
-			Transport: transport,
-			Rewrite:   func(out *http.Request) { out.URL.Scheme = f.router.Scheme },
-			Inspect:   func(resp *http.Response) error { f.deleteHints(resp); return nil },
-			Fail:      f.report.routingError,
-		}
-		proxy.ServeHTTP(w, req)
+		f.anyCopyProxy(anyCopyTransport{transport: f.transport, peers: f.peers, kind: to.ID.Kind}).ServeHTTP(w, req)
 	}
 }
 
-// tryLocally passes a request to this agent's service, and returns false if that cannot take it.
-func (f *frontend) tryLocally(w http.ResponseWriter, req *http.Request, to routes.Target) bool {
+// tryLocally passes a request to this agent's service. It returns an error, and does not respond, if
+// that cannot take it. heedSettings is for [creator.admit].
+func (f *frontend) tryLocally(w http.ResponseWriter, req *http.Request, to routes.Target, heedSettings bool) (err error) {
 	b := f.backend.Load()
 	if b.proxy == nil || (b.proxy.stopping.Load() && len(f.peers.others(req.Context(), to.ID.Kind)) > 0) {
-		return false
+		return errCannotTake
 	}
 	finish := func() {}
 	if to.Creation != nil {
-		if finish = f.creator.admit(req.Context(), b.member, to.Creation.Kind); finish == nil {
-			return false
+		if finish, err = f.creator.admit(req.Context(), b.member, to.Creation.Kind, heedSettings); err != nil {
+			return err
 		}
 		defer finish()
 	}
 	f.callService(b, w, req, nil, func(*http.Response) { finish() })
-	return true
+	return nil
+}
+
+func (f *frontend) anyCopyProxy(transport anyCopyTransport) *httpproxy.Proxy {
+	return &httpproxy.Proxy{
+		Transport: transport,
+		Rewrite:   func(out *http.Request) { out.URL.Scheme = f.router.Scheme },
+		Inspect:   func(resp *http.Response) error { f.deleteHints(resp); return nil },
+		Fail:      f.report.routingError,
+	}
 }
 
 // anyCopyTransport sends a request to the first of the other agents that takes it.
@@ -80,22 +88,17 @@ type anyCopyTransport struct {
 	transport *httpproxy.Transport
 	peers     *peerList
 	kind      string
-	preferred map[string]string // the labels of the agents that are tried first
+
+	// These are set for an offer.
+	attemptPrefix string
+	required      map[string]string // the labels of the agents to try
 }
 
-// candidates returns the agents to try, in order. Those without the labels remain as a last resort,
-// because the kind's settings may have changed.
+// candidates returns the agents to try, in order.
 func (t anyCopyTransport) candidates(ctx context.Context) []lookupclient.MemberInfo {
-	var first, last []lookupclient.MemberInfo
-	for _, m := range t.peers.others(ctx, t.kind) {
-		if hasLabels(m.Labels, t.preferred) {
-			first = append(first, m)
-		} else {
-			last = append(last, m)
-		}
-	}
-	all := append(first, last...)
-	return all[:min(len(all), copiesMax)]
+	lacksLabels := func(m lookupclient.MemberInfo) bool { return !hasLabels(m.Labels, t.required) }
+	peers := slices.DeleteFunc(t.peers.others(ctx, t.kind), lacksLabels)
+	return peers[:min(len(peers), copiesMax)]
 }
 
 func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -104,7 +107,7 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, fmt.Errorf("%w: read the request: %w", httproute.ErrInvalid, err)
 	}
 	for _, peer := range t.candidates(req.Context()) {
-		attempt := rand.Text()
+		attempt := t.attemptPrefix + rand.Text()
 		resp, conns, err := t.send(req, body(), peer, attempt)
 		// If a connection expires unused, net/http fails at the headers, and has not read the body.
 		for err != nil && len(conns) > 0 && !mayHaveSent(conns) {

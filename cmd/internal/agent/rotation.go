@@ -32,9 +32,9 @@ func rotationReserve(t *routes.Table, capacity int) int {
 	return max(1, capacity/10)
 }
 
-// awaitRoom waits until member has room for a key of kind, or for roomTimeout. The caller must call
-// finish after the placement, which reports the error if there is no room.
-func (c *creator) awaitRoom(ctx context.Context, member *lookupclient.Member, kind lookupclient.KindInfo) (finish func()) {
+// awaitRoom waits until member has room for a key, or for roomTimeout. The caller must call finish
+// after the placement, which reports the error if there is no room.
+func (c *creator) awaitRoom(ctx context.Context, member *lookupclient.Member) (finish func()) {
 	ctx, cancel := context.WithTimeout(ctx, roomTimeout)
 	defer cancel()
 	for {
@@ -42,8 +42,7 @@ func (c *creator) awaitRoom(ctx context.Context, member *lookupclient.Member, ki
 		if !ok {
 			return func() {}
 		}
-		hasRoom := c.leaderSeesRoom(ctx, member.State().Incarnation) && !c.releasesFillKind(ctx, kind)
-		if hasRoom || ctx.Err() != nil {
+		if ctx.Err() != nil || c.leaderSeesRoom(ctx, member.State().Incarnation) {
 			return finish
 		}
 		finish()
@@ -65,16 +64,4 @@ func (c *creator) leaderSeesRoom(ctx context.Context, incarnation placement.Inca
 	return !slices.ContainsFunc(list.GetMembers(), func(m *apiv1.Member) bool {
 		return m.Incarnation == uint64(incarnation) && int(m.Settled+m.Pending) > keysMax
 	})
-}
-
-// releasesFillKind reports whether the reserved placements exceed the kind's --member-capacity only
-// because the leader still counts keys that this agent has released.
-func (c *creator) releasesFillKind(ctx context.Context, kind lookupclient.KindInfo) bool {
-	if kind.MemberCapacity == 0 || c.keys.Staying(kind.Name) >= kind.MemberCapacity {
-		return false
-	}
-	keysMax := kind.MemberCapacity - c.keys.Placements()
-	req := &apiv1.CountRequest{Kind: kind.Name, Member: string(c.config.Member.Name)}
-	resp, err := apiv1.NewPlacementsClient(c.client.Conn()).Count(ctx, req)
-	return err == nil && int(resp.GetCount()) > keysMax
 }

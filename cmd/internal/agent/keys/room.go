@@ -18,7 +18,8 @@ const rejectedMax = 10_000
 // kindRoom is one kind's use of its --member-capacity.
 type kindRoom struct {
 	staying, capacity int
-	creations         int       // reservations of ReserveCreation
+	records           int       // in any state; the cluster counts a key until it is dropped
+	creations         int       // reservations of ReserveInKind
 	rejected          list.List // of each *entry that may make room, the least recently used first
 	notFound          list.List // those of them that have only had status 404 or 410
 }
@@ -52,43 +53,14 @@ func (t *Table) Reserve(ctx context.Context, purpose Purpose) (finish func(), ok
 	return t.finisher(reserved), true
 }
 
-// ReserveCreation is like Reserve with ForRequest, but the key must also fit into its kind's
-// --member-capacity, unless that is zero.
-func (t *Table) ReserveCreation(ctx context.Context, kind string, capacity int) (finish func(), ok bool) {
-	finishKind, ok := t.reserveInKind(kind, capacity)
-	if !ok {
-		return nil, false
-	}
-	finishTotal, ok := t.Reserve(ctx, ForRequest)
-	if !ok {
-		finishKind()
-		return nil, false
-	}
-	return func() {
-		finishKind()
-		finishTotal()
-	}, true
-}
-
-// reserveInKind does not count released keys, because the placement waits for those.
-func (t *Table) reserveInKind(kind string, capacity int) (finish func(), ok bool) {
+// ReserveInKind counts a key that a request may create, and reports whether it fits into its kind's
+// --member-capacity, where zero means no limit. In either case the caller must call finish, at least once.
+func (t *Table) ReserveInKind(kind string, capacity int) (finish func(), fits bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k := t.roomOf(kind)
-	k.capacity = capacity
-	t.makeRoom()
-	if capacity > 0 && k.staying+k.creations >= capacity {
-		return nil, false
-	}
 	k.creations++
-	return t.finisher(&k.creations), true
-}
-
-// Staying returns how many keys of a kind are loading or serving, and not released.
-func (t *Table) Staying(kind string) int {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.roomOf(kind).staying
+	return t.finisher(&k.creations), capacity == 0 || k.records+k.creations <= capacity
 }
 
 // roomOf returns a kind's room. The caller holds mu.
