@@ -1,0 +1,76 @@
+"""PostgreSQL's statements for _groups.py. They follow those of Go's sqlstate.
+
+Each takes a JSON array with the arguments of several statements for one row. For each row that is
+not locked, it returns n, the position in that array, whether the row is done, and the columns of a
+load.
+
+No two of them can deadlock. They skip the rows that are locked. Only an insert waits, for another
+insert of the same identity. Inserts come first, and all processes make them in the same order.
+lock_timeout limits that wait, and any that an application's trigger or index adds.
+
+They reach the table through subqueries for one identity, and "passes = 1" makes the planner expect
+one row. With a plain join, it would scan the table while that is small, and keep that plan.
+"""
+
+import re
+
+from ._limits import GROUP_VALUE_LENGTH_MAX
+from ._sql import Statement
+
+_ELEMENTS = "jsonb_array_elements(%s::text::jsonb) WITH ORDINALITY AS element (args, n)"
+_WITH_LOCK_TIMEOUT = "WHERE (SELECT set_config('lock_timeout', '50', true)) IS NOT NULL"
+_OWN_ROW = """FROM "{table}" WHERE identity = input.identity LIMIT 1"""
+_LOCKED_ROW = f"LATERAL (SELECT epoch, version {_OWN_ROW} FOR NO KEY UPDATE SKIP LOCKED) AS stored"
+
+SHARED: dict[Statement, str] = {
+    # A row with a later epoch is done too. The load that follows reports it.
+    "claim": f"""WITH input AS (
+            SELECT n, args->>0 AS identity, (args->>1)::bigint AS epoch
+            FROM {_ELEMENTS} {_WITH_LOCK_TIMEOUT}
+        ), inserted AS (
+            INSERT INTO "{{table}}" (identity, epoch, version)
+            SELECT identity, epoch, 0 FROM input WHERE (SELECT true {_OWN_ROW}) IS NULL
+            ORDER BY identity COLLATE "C"
+            ON CONFLICT (identity) DO NOTHING RETURNING identity
+        ), locked AS (
+            SELECT input.*, (stored.epoch < input.epoch)::int AS passes FROM input, {_LOCKED_ROW}
+        ), changed AS (
+            UPDATE "{{table}}" AS target SET epoch = locked.epoch
+            FROM locked WHERE passes = 1 AND target.identity = locked.identity
+        )
+        SELECT n, true FROM inserted JOIN input USING (identity)
+        UNION ALL SELECT n, true FROM locked""",
+    "load": f"""SELECT n, stored.epoch IS NOT NULL, stored.epoch, stored.version, stored.value::text
+        FROM (SELECT n, args->>0 AS identity FROM {_ELEMENTS}) AS input
+        LEFT JOIN LATERAL (SELECT epoch, version, value {_OWN_ROW}) AS stored
+        ON coalesce(octet_length(stored.value::text), 0) <= {GROUP_VALUE_LENGTH_MAX}""",
+    # PostgreSQL assigns json to a column of text, json or jsonb, but text only to the first.
+    "write": f"""WITH input AS (
+            SELECT n, args->>0 AS value, args->>1 AS identity, (args->>2)::bigint AS epoch,
+                (args->>3)::bigint AS version
+            FROM {_ELEMENTS} {_WITH_LOCK_TIMEOUT}
+        ), locked AS (
+            SELECT input.*,
+                (stored.epoch = input.epoch AND stored.version = input.version)::int AS passes
+            FROM input, {_LOCKED_ROW}
+        ), changed AS (
+            UPDATE "{{table}}" AS target
+            SET value = locked.value::json, version = locked.version + 1
+            FROM locked WHERE passes = 1 AND target.identity = locked.identity RETURNING n
+        )
+        SELECT n, n IN (SELECT n FROM changed) FROM locked""",
+}
+
+# The codes of a failed connection or server. They concern all rows, and some can follow the commit.
+# 40003 is "statement completion unknown".
+_FAILURES = re.compile("08|28|3D|40003|53|57P|58|XX")
+
+
+def is_rejection(error: BaseException | None) -> bool:
+    """Reports whether PostgreSQL has rolled a statement back, perhaps for only one of its rows."""
+    sqlstate = getattr(error, "sqlstate", None)
+    return sqlstate is not None and not _FAILURES.match(sqlstate)
+
+
+def is_lock_timeout(error: BaseException | None) -> bool:
+    return getattr(error, "sqlstate", None) == "55P03"
