@@ -17,6 +17,7 @@ var sources = []string{
 	"examples/cart/*.go",
 	"examples/quickstart/*/*.go",
 	"examples/wallet/*.go",
+	"test/database/recipe_test.go",
 }
 
 var (
