@@ -1,0 +1,62 @@
+// Usage: DATABASE_URL=postgres://... LIFETIME_MS=3600000 node expiry.js PORT
+//
+// Carts that expire, and reminders that repeat. The side effects go into files, for the tests.
+import { appendFile } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import express from "express";
+import pg from "pg";
+import { State } from "berth-state";
+
+const lifetimeMs = Number(process.env.LIFETIME_MS);
+const periodMs = lifetimeMs;
+const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 3000 });
+const app = express().use(express.text({ type: "*/*" }));
+
+const carts = await State.open(pool, "cart", /** @type {Cart} */ ({ items: [], expires: null }), {
+  deadline: (cart) => cart.expires, // Unix milliseconds, a Date, or null
+  async onDeadline(headers, cart) {
+    await releaseStock(cart.items);
+    await carts.delete(headers);
+  },
+});
+
+app.post("/berth/alarm", async (req, res) => res.json(await State.alarm(req.headers)));
+app.post("/carts/:key", async (req, res) => {
+  res.json(await carts.update(req.headers, (cart) => {
+    cart.items.push(req.body);
+    cart.expires = Date.now() + lifetimeMs;
+  }));
+});
+
+const reminders = await State.open(pool, "reminder", /** @type {Reminder} */ ({ to: "", next: null }), {
+  deadline: (reminder) => reminder.next,
+  async onDeadline(headers, { to, next }) {
+    await sendMail(to, { idempotencyKey: `${headers["berth-identity"]} ${next}` });
+    await reminders.update(headers, (reminder) => { reminder.next = Date.now() + periodMs; });
+  },
+});
+
+app.get("/carts/:key", async (req, res) => res.json(await carts.get(req.headers)));
+app.put("/reminders/:key", async (req, res) => {
+  res.json(await reminders.update(req.headers, (reminder) => { Object.assign(reminder, { to: req.body, next: Date.now() }); }));
+});
+app.listen(Number(process.argv[2]), "127.0.0.1");
+
+/**
+ * @typedef {{ items: string[], expires: number | null }} Cart
+ * @typedef {{ to: string, next: number | null }} Reminder
+ */
+
+/** @param {string[]} items */
+async function releaseStock(items) {
+  await appendFile("released.jsonl", `${JSON.stringify({ items, time: Date.now() })}\n`);
+  await sleep(100); // as another service would take, so that requests arrive meanwhile
+}
+
+/**
+ * @param {string} to
+ * @param {{ idempotencyKey: string }} options
+ */
+async function sendMail(to, { idempotencyKey }) {
+  await appendFile("mails.txt", `${to} ${idempotencyKey}\n`);
+}
