@@ -30,9 +30,14 @@ var releasedLoad = map[drivers]string{
 	asyncpg: `SELECT epoch, version, value::text FROM "{table}" WHERE identity = $1`,
 }
 
+// holdOwnLoad holds the first load of a single row. asyncpg sends a statement's text only once.
+func (s *session) holdOwnLoad() *heldStatement {
+	return s.hold(regexp.QuoteMeta(strings.ReplaceAll(releasedLoad[s.driver], "{table}", s.table)) + `\x00`)
+}
+
 func ownStatements(s *session) {
 	s.audit()
-	load := s.hold(regexp.QuoteMeta(strings.ReplaceAll(releasedLoad[s.driver], "{table}", s.table)) + `\x00`)
+	load := s.holdOwnLoad()
 	first := s.add("a")
 	load.await()
 	s.wantCommits(1, 0)
