@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
+	"flag"
 	"net/http"
 	"time"
 
@@ -58,6 +59,8 @@ func serveProduction(p process) error {
 
 const maxInFlight = 1000
 
+var batches = flag.Bool("batch", false, "a production service calls Batch instead of Update")
+
 // newProductionService returns a service with the settings that docs/service.md recommends.
 func newProductionService(p process, limits lookupclient.Kind) (*service.Service, error) {
 	carts, err := sqlstate.OpenWith[cart](context.Background(), p.db, sqlstate.Options{GroupCommit: true})
@@ -68,7 +71,11 @@ func newProductionService(p process, limits lookupclient.Kind) (*service.Service
 	if err != nil {
 		return nil, err
 	}
-	s := newService(p, limits, carts, carts.Update)
+	write := carts.Update
+	if *batches {
+		write = carts.Batch
+	}
+	s := newService(p, limits, carts, write)
 	s.MaxInFlight = maxInFlight
 	s.HealthCheck = newHealthCheck(p.db, checks)
 	return s, nil

@@ -1,4 +1,4 @@
-"""Usage: python3 carts.py berth|row-lock PORT URL
+"""Usage: python3 carts.py berth|no-groups|row-lock PORT URL
 
 A write adds one to the count of a cart. carts.js is the same service in Express.
 """
@@ -21,13 +21,15 @@ app = FastAPI()
 @app.on_event("startup")
 async def start() -> None:
     app.state.pool = await asyncpg.create_pool(url, min_size=16, max_size=16)
-    if storage == "berth":
-        app.state.carts = await AsyncState.open(app.state.pool, "fastapi", INITIAL)
+    if storage != "row-lock":
+        app.state.carts = await AsyncState.open(
+            app.state.pool, f"fastapi-{storage}", INITIAL, group_commit=storage == "berth"
+        )
 
 
 @app.get("/carts/{key}")
 async def show(key: str, request: Request) -> JSONResponse:
-    if storage == "berth":
+    if storage != "row-lock":
         return JSONResponse(await app.state.carts.get(request.headers))
     text = await app.state.pool.fetchval("SELECT value FROM documents WHERE identity = $1", key)
     return JSONResponse(json.loads(text) if text else INITIAL)
@@ -35,7 +37,7 @@ async def show(key: str, request: Request) -> JSONResponse:
 
 @app.post("/carts/{key}")
 async def add(key: str, request: Request) -> JSONResponse:
-    if storage == "berth":
+    if storage != "row-lock":
         return JSONResponse(await app.state.carts.update(request.headers, add_one))
     async with app.state.pool.acquire() as db, db.transaction():
         cart = json.loads(await lock(db, key))

@@ -116,7 +116,7 @@ func (s *site) expireTogether(b *testing.B, agents []*proctest.Agent) (took, slo
 
 func fillCarts(b *testing.B, addresses []string, prefix string, count int, expires time.Time) {
 	var next atomic.Int64
-	inParallel(func() {
+	inParallel(callersMax, func() {
 		for key := next.Add(1); key <= int64(count) && !b.Failed(); key = next.Add(1) {
 			addToCart(b, addresses, fmt.Sprint(prefix, key), expires)
 		}

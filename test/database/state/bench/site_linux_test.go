@@ -85,7 +85,7 @@ func (s *site) storedWrites(text string) (sum int64) {
 
 // framework is one of the two services.
 type framework struct {
-	name    string // also its kind
+	name    string
 	program []string
 }
 
@@ -107,12 +107,13 @@ func (s *site) startStateless(l *proctest.Lab, f framework) (addresses []string)
 }
 
 // startAgents starts the instances on berth, with TLS between their agents, and returns their addresses.
-func (s *site) startAgents(l *proctest.Lab, f framework) (addresses []string) {
+func (s *site) startAgents(l *proctest.Lab, f framework, storage string) (addresses []string) {
+	kind := f.name + "-" + storage
 	l.Servers = s.lab.Servers
-	flags := append(s.issue(f.name, "--role=member"), "--route", f.name+"=/carts/{key}", "--owner-hints")
-	service := func(port string) []string { return f.command("berth", port, s.url) }
+	flags := append(s.issue(kind, "--role=member"), "--route", kind+"=/carts/{key}", "--owner-hints")
+	service := func(port string) []string { return f.command(storage, port, s.url) }
 	for i := range instances {
-		agent := l.NewAgent(fmt.Sprint(f.name, "-", i), service, append(flags, "--peer-listen", l.Address())...)
+		agent := l.NewAgent(fmt.Sprint(kind, "-", i), service, append(flags, "--peer-listen", l.Address())...)
 		agent.Start()
 		agent.AwaitReady()
 		addresses = append(addresses, agent.Listen)

@@ -17,7 +17,9 @@ import (
 
 var roundLength = flag.Duration("for", 2*time.Second, "how long each service gets requests in one round")
 
-const callers = 256
+var warmUpMax = flag.Duration("warm-up", time.Minute, "the longest warm-up of a service, for a quick run")
+
+const callersMax = 256
 
 var frameworks = []framework{
 	{"express", []string{"node", proctest.RepoPath("test/database/state/bench/carts.js")}},
@@ -28,15 +30,17 @@ var frameworks = []framework{
 type load struct {
 	name          string
 	keys          int // zero means a new key for each request
+	callers       int
 	percentWrites int
 	warmUp        time.Duration
 }
 
 var (
-	oneKey     = load{"one-key", 1, 100, 8 * time.Second} // it comes first, while V8 is still compiling
-	warmWrites = load{"1000-keys", 1000, 100, time.Second}
-	warmReads  = load{"1000-keys-mostly-reads", 1000, 10, time.Second}
-	newKeys    = load{"new-keys", 0, 100, time.Second}
+	oneKey     = load{"one-key", 1, callersMax, 100, 8 * time.Second} // it comes first, while V8 is still compiling
+	oneCaller  = load{"one-caller", 1, 1, 100, time.Second}
+	warmWrites = load{"1000-keys", 1000, callersMax, 100, time.Second}
+	warmReads  = load{"1000-keys-mostly-reads", 1000, callersMax, 10, time.Second}
+	newKeys    = load{"new-keys", 0, callersMax, 100, time.Second}
 )
 
 // service is one way to reach the carts. Each request goes to one of the addresses, at random.
@@ -51,20 +55,27 @@ func BenchmarkState(b *testing.B) {
 	for _, f := range frameworks {
 		b.Run(f.name, func(b *testing.B) {
 			l := proctest.New(b)
-			stateless, agents := s.startStateless(l, f), s.startAgents(l, f)
+			stateless, agents := s.startStateless(l, f), s.startAgents(l, f, "berth")
 			direct := []service{{"row-lock", stateless}, {"berth", agents}}
 			balanced := []service{
 				{"row-lock", startBalancer(l, roundRobin, stateless)},
 				{"round-robin", startBalancer(l, roundRobin, agents)},
 				{"hints", startBalancer(l, learnsOwners, agents)},
 			}
-			for _, load := range []load{oneKey, warmWrites, warmReads} {
+			for _, load := range []load{oneKey, oneCaller, warmWrites, warmReads} {
 				b.Run(load.name, func(b *testing.B) { s.compare(b, load, direct) })
 			}
 			for _, load := range []load{warmWrites, warmReads} {
 				b.Run("haproxy-"+load.name, func(b *testing.B) { s.compare(b, load, balanced) })
 			}
 			b.Run(newKeys.name, func(b *testing.B) { s.compare(b, newKeys, direct) })
+
+			// These instances start only now, so they need longer to warm up.
+			b.Run("no-groups", func(b *testing.B) {
+				cold := warmWrites
+				cold.warmUp = oneKey.warmUp
+				s.compare(b, cold, []service{{"row-lock", stateless}, {"no-groups", s.startAgents(proctest.New(b), f, "no-groups")}})
+			})
 		})
 	}
 }
@@ -110,7 +121,7 @@ type measurement struct {
 // warmUp writes each key through each address, and then opens the callers' connections.
 func (m *measurement) warmUp(b *testing.B) {
 	var next atomic.Int64
-	inParallel(func() {
+	inParallel(m.load.callers, func() {
 		for key := next.Add(1) - 1; key < int64(m.load.keys); key = next.Add(1) - 1 {
 			m.request(b, "POST", m.addresses[0], int(key))
 			for _, address := range m.addresses[1:] {
@@ -118,14 +129,14 @@ func (m *measurement) warmUp(b *testing.B) {
 			}
 		}
 	})
-	m.rate(b, m.load.warmUp)
+	m.rate(b, min(m.load.warmUp, *warmUpMax))
 }
 
 // rate runs closed loops, and returns the requests per second.
 func (m *measurement) rate(b *testing.B, length time.Duration) float64 {
 	var requests atomic.Int64
 	begin := time.Now()
-	inParallel(func() {
+	inParallel(m.load.callers, func() {
 		for time.Since(begin) < length && !b.Failed() {
 			method, key := "GET", rand.Int()
 			if rand.N(100) < m.load.percentWrites {
@@ -148,7 +159,7 @@ func (m *measurement) median() float64 {
 // client does not retry, so it closes an unused connection before the agent does.
 var client = &http.Client{
 	Timeout:   20 * time.Second,
-	Transport: &http.Transport{MaxIdleConnsPerHost: callers, IdleConnTimeout: 6 * time.Second},
+	Transport: &http.Transport{MaxIdleConnsPerHost: callersMax, IdleConnTimeout: 6 * time.Second},
 }
 
 func (m *measurement) request(b *testing.B, method, address string, key int) {
@@ -166,7 +177,7 @@ func (m *measurement) request(b *testing.B, method, address string, key int) {
 	}
 }
 
-func inParallel(caller func()) {
+func inParallel(callers int, caller func()) {
 	var all sync.WaitGroup
 	for range callers {
 		all.Go(caller)
