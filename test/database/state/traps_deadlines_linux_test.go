@@ -148,7 +148,7 @@ func clockBehind(d *timed) {
 	d.wantCart(soon, "a")
 }
 
-// Even a read sets the alarm. If that fails, the read succeeds, and the next call tries again.
+// Even a read sets the alarm. If that fails, the read succeeds with a warning, and the next call tries again.
 func rowWithoutAlarm(d *timed) {
 	d.insert(due(soon, "a"))
 	d.alarm.failWith(noLeader)
@@ -157,6 +157,7 @@ func rowWithoutAlarm(d *timed) {
 	d.get().wantSuccess()
 	d.wantCart(soon, "a")
 	d.get().wantSuccess()
+	d.start("countWarningsWith", "cannot set the alarm for a stored deadline of "+d.identity).wantValue(1)
 	d.wantSets(2)
 	d.wantWrites(1)
 }
