@@ -14,7 +14,7 @@ bench-app: databases ## Benchmarks: compare an application on berth with statele
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench App -benchtime 9x -timeout 1h ./bench
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'Events|Rollout' -benchtime 1x -timeout 1h ./bench
 
-bench-state: statetools ## Benchmarks: compare Express and FastAPI on berth-state with stateless services: about seven minutes, Linux
+bench-state: statetools ## Benchmarks: compare Express and FastAPI on berth-state with stateless services: about twelve minutes, Linux
 	@$(INSTALL) balancers uvloop
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench State -benchtime 3x -timeout 1h ./state/bench
 
