@@ -1,41 +1,71 @@
 package balancer
 
 import (
+	"errors"
 	"math/rand/v2"
 	"time"
 )
 
-// This file spreads the connections to a server that returns. gRPC redials every second, so that server
-// would get the TLS handshakes of all clients at once, just when the members may need its CPU time.
+// This file spreads the TLS handshakes with a server that returns. gRPC redials at once and then every
+// second, so that server would get those of all clients together, just when the members need the CPU time.
 
-// redialSpread is the longest that a dial is postponed. With gRPC's own backoff, a client returns within 5 s.
-const redialSpread = 3500 * time.Millisecond
+// The mean time until a client redials a server that it can do without. With only one working server,
+// no lookup can be hedged, so a second one is more urgent.
+const redialMean, urgentRedialMean = 8 * time.Second, 4 * time.Second
 
-// postponeDial returns the error of the last dial if the client can do without a failed server for now.
-// Otherwise it returns nil, and the caller must dial.
+var errPostponed = errors.New("the server was lost, and other servers work: it is dialed again later")
+
+// redial is what decides when a server is dialed again.
+type redial struct {
+	connected bool      // gRPC has a connection for the client's calls
+	askedAt   time.Time // when that was lost, or gRPC has last asked to dial; zero unless it was lost
+}
+
+// postponeDial returns errPostponed if the client can do without a lost server for now.
 func (e *EndpointSet) postponeDial(endpoint string) error {
 	e.servers.mu.Lock()
 	defer e.servers.mu.Unlock()
-	s, now := e.servers.record(endpoint), time.Now()
-	if s.dial.err != nil && now.Before(s.redialAt) && e.countWorkingLocked() >= workingMin {
-		return s.dial.err
+	r := &e.servers.record(endpoint).redial
+	working := e.countWorkingLocked()
+	if r.askedAt.IsZero() || working == 0 {
+		return nil
 	}
-	s.redialAt = now.Add(rand.N(redialSpread))
-	return nil
+	mean := redialMean
+	if working < workingMin {
+		mean = urgentRedialMean
+	}
+	// Each moment has the same chance, so the dials are spread whenever the server returns.
+	// After 1 s with a mean of 8 s, the chance is an eighth.
+	waited := time.Since(r.askedAt)
+	r.askedAt = time.Now()
+	if rand.N(mean) < waited {
+		return nil
+	}
+	return errPostponed
 }
 
 // countWorkingLocked returns how many configured servers are connected and get calls.
 func (e *EndpointSet) countWorkingLocked() (count int) {
 	for _, address := range e.configured {
-		if s := e.servers.record(address); s.connected && !s.isAvoided() {
+		if s := e.servers.record(address); s.redial.connected && !s.isAvoided() {
 			count++
 		}
 	}
 	return count
 }
 
-func (r *Registry) setConnected(endpoint string, connected bool) {
+// setRedial records that a connection is ready or lost.
+func (r *Registry) setRedial(endpoint string, state redial) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.record(endpoint).connected = connected
+	r.record(endpoint).redial = state
+}
+
+// forgetRedial makes a server that is no longer wanted start afresh, if it is wanted again.
+func (r *Registry) forgetRedial(endpoint string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if s := r.servers[endpoint]; s != nil {
+		s.redial = redial{}
+	}
 }

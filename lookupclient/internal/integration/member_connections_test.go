@@ -15,6 +15,7 @@ import (
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
@@ -115,7 +116,7 @@ func withFleet(t *testing.T, servers int, test func(*testing.T, *countedFleet)) 
 			f.members = append(f.members, f.join(way))
 			time.Sleep(300 * time.Millisecond) // spreads the keepalives
 		}
-		time.Sleep(25 * time.Second)
+		time.Sleep(30 * time.Second)
 		f.wantOneToEachServer()
 		f.resetCounts()
 		test(t, f)
@@ -339,15 +340,15 @@ func TestConnections_RollingRestart(t *testing.T) {
 
 // A server that returns gets the connections of members and of clients over several seconds.
 func TestConnections_SpreadForReturningServer(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, w *world) {
-		time.Sleep(3 * time.Second) // all servers register
-		f := &countedFleet{world: w}
+	withTLS(t, func(t *testing.T, w *tlsWorld) {
+		f, files := &countedFleet{world: w.world}, w.issue("shop", time.Hour)
 		var clients []*countedMember
 		for i := range 30 {
 			f.members = append(f.members, &countedMember{name: fmt.Sprint("m", i)})
 			clients = append(clients, &countedMember{name: fmt.Sprint("c", i)})
 			counted := func(m *countedMember) *lookupclient.Client {
 				return w.clientWith(m.name, func(c *lookupclient.Config) {
+					c.TLS = files
 					c.Dial = func(ctx context.Context, address string) (net.Conn, error) { return f.dial(ctx, m, address) }
 				})
 			}
@@ -355,8 +356,8 @@ func TestConnections_SpreadForReturningServer(t *testing.T) {
 			mustPlace(t, counted(clients[i]), cart(i))
 		}
 		follower := w.c.Others(w.c.Leader(nil))[0]
-		follower.Kill()
-		time.Sleep(10 * time.Second)
+		time.Sleep(time.Second)
+		follower.Stop()
 		follower.Start()
 		connected := func(list []*countedMember) (count int) {
 			for _, m := range list {
@@ -365,12 +366,16 @@ func TestConnections_SpreadForReturningServer(t *testing.T) {
 			return count
 		}
 		time.Sleep(time.Second)
-		if m, c := connected(f.members), connected(clients); m > 25 || c > 25 {
-			t.Errorf("after 1 s, %d members and %d clients are connected, want at most 25 of 30 each", m, c)
+		if m, c := connected(f.members), connected(clients); m > 20 || c > 20 {
+			t.Errorf("after 1 s, %d members and %d clients are connected, want at most 20 of 30 each", m, c)
 		}
-		time.Sleep(5 * time.Second)
-		if m, c := connected(f.members), connected(clients); m != 30 || c != 30 {
-			t.Errorf("after 6 s, %d members and %d clients are connected, want 30 each", m, c)
+		time.Sleep(4 * time.Second)
+		if got := connected(f.members); got != 30 {
+			t.Errorf("after 5 s, %d members are connected, want 30", got)
+		}
+		time.Sleep(time.Minute)
+		if got := connected(clients); got < 27 { // each second, one in eight dials
+			t.Errorf("after a minute, %d clients are connected, want nearly all 30", got)
 		}
 	})
 }
@@ -461,47 +466,63 @@ func TestConnections_NextLeaderIsUnreachable(t *testing.T) {
 	})
 }
 
-// A kept connection is no way around a revocation or an expiry, on either side.
-func TestConnections_EndWithCertificate(t *testing.T) {
+// tlsWorld is a cluster of three servers with TLS.
+type tlsWorld struct {
+	*world
+	ca  *mtls.Authority
+	dir string // of the CA
+}
+
+func withTLS(t *testing.T, test func(*testing.T, *tlsWorld)) {
 	synctest.Test(t, func(t *testing.T) {
-		dir := t.TempDir()
-		ca, _, err := mtls.OpenAuthority(dir)
-		check := func(err error) {
-			t.Helper()
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-		check(err)
-		_, err = ca.Revoke() // creates the list
-		check(err)
-		issue := func(name string, valid time.Duration, hosts ...string) mtls.Files {
-			files, err := ca.Issue(name, valid, hosts...)
-			check(err)
-			return files
-		}
-		w := &world{t: t, c: raftnodetest.NewCluster(t, 3, func(c *raftnode.Config) {
-			c.TLS, c.Insecure = issue(c.Name, time.Hour, c.Name), false
-		})}
+		w := &tlsWorld{world: &world{t: t, owner: map[placement.Identity]string{}}, dir: t.TempDir()}
+		var err error
+		w.ca, _, err = mtls.OpenAuthority(w.dir)
+		w.check(err)
+		w.c = raftnodetest.NewCluster(t, 3, func(c *raftnode.Config) {
+			c.TLS, c.Insecure = w.issue(c.Name, time.Hour, c.Name), false
+		})
 		defer time.Sleep(10 * time.Second) // the checks of the certificates end
 		defer w.close()
 		w.awaitReady()
 		time.Sleep(3 * time.Second) // all servers register
+		test(t, w)
+	})
+}
 
+func (w *tlsWorld) check(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *tlsWorld) issue(name string, valid time.Duration, hosts ...string) mtls.Files {
+	w.t.Helper()
+	files, err := w.ca.Issue(name, valid, hosts...)
+	w.check(err)
+	return files
+}
+
+// A kept connection is no way around a revocation or an expiry, on either side.
+func TestConnections_EndWithCertificate(t *testing.T) {
+	withTLS(t, func(t *testing.T, w *tlsWorld) {
+		_, err := w.ca.Revoke() // creates the list
+		w.check(err)
 		m := &countedMember{name: "m"}
-		f := &countedFleet{world: w, members: []*countedMember{m}}
+		f := &countedFleet{world: w.world, members: []*countedMember{m}}
 		m.Member = w.memberOf(w.clientWith("m", func(c *lookupclient.Config) {
-			c.TLS, c.CRLFile = issue("m", 20*time.Second), filepath.Join(dir, mtls.AuthorityCRL)
+			c.TLS, c.CRLFile = w.issue("m", 20*time.Second), filepath.Join(w.dir, mtls.AuthorityCRL)
 			c.Dial = func(ctx context.Context, address string) (net.Conn, error) { return f.dial(ctx, m, address) }
 		}), "m", nil)
 		time.Sleep(5 * time.Second)
 		f.wantOneToEachServer()
 
 		follower := w.c.Others(w.c.Leader(nil))[0]
-		certificate, _, err := ca.Issued(follower.Name)
-		check(err)
-		_, err = ca.Revoke(certificate.SerialNumber)
-		check(err)
+		certificate, _, err := w.ca.Issued(follower.Name)
+		w.check(err)
+		_, err = w.ca.Revoke(certificate.SerialNumber)
+		w.check(err)
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if got := m.openTo(follower); got != 0 {

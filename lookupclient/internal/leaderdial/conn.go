@@ -23,17 +23,26 @@ type serverConn struct {
 	users   atomic.Int32
 
 	decided chan struct{} // closed once it is kept, or it is clear that it will not be
-	probing atomic.Bool   // a probe has had no response yet
+	health  atomic.Int32
+	term    atomic.Uint64 // of its latest report
 
-	// distrusted is done if the connection may have died unnoticed. That ends its watch.
-	distrusted context.Context
-	distrust   context.CancelFunc
+	watching context.Context
+	endWatch context.CancelFunc
 }
+
+// The health of a connection. A suspect one may have died unnoticed, but its server may also be busy. Closing
+// it would then cause handshakes that make the server busier, so it stays until a new one replaces it.
+const (
+	connTrusted int32 = iota
+	connProbed        // a probe is waiting; its response restores the trust
+	connSuspect       // that probe is overdue, so attempts avoid the connection
+)
+
+func (c *serverConn) isSuspect() bool { return c.health.Load() == connSuspect }
 
 // release closes the connection if it has no other user. gRPC would otherwise redial it every second.
 func (c *serverConn) release() {
 	if c.users.Add(-1) == 0 {
-		c.distrust()
 		c.sockets.CloseAll()
 		_ = c.rpc.Close()
 	}
@@ -46,7 +55,7 @@ func (d *Dialer) connect(address string) (*serverConn, error) {
 		return nil, err
 	}
 	c := &serverConn{address: address, rpc: rpc, sockets: sockets, decided: make(chan struct{})}
-	c.distrusted, c.distrust = context.WithCancel(d.ctx)
+	c.watching, c.endWatch = context.WithCancel(d.ctx)
 	c.users.Store(2) // the caller and the watch
 	d.Tasks.Go(func() {
 		defer c.release()
@@ -55,13 +64,12 @@ func (d *Dialer) connect(address string) (*serverConn, error) {
 	return c, nil
 }
 
-// watch keeps c, and passes on its server's reports of the leader, until c fails or is distrusted.
+// watch keeps c, and passes on its server's reports of the leader, until c fails or is replaced.
 // It returns early if that server has a connection already, or belongs to another cluster.
 func (d *Dialer) watch(c *serverConn) {
-	ctx, cancel := context.WithCancel(c.distrusted)
-	defer cancel()
-	timeout := time.AfterFunc(streamOpenTimeout, cancel)
-	stream, report := d.openWatch(ctx, c)
+	defer c.endWatch()
+	timeout := time.AfterFunc(streamOpenTimeout, c.endWatch)
+	stream, report := d.openWatch(c)
 	timeout.Stop()
 	isKept := report != nil && d.kept.add(report.Server, c)
 	close(c.decided)
@@ -70,14 +78,15 @@ func (d *Dialer) watch(c *serverConn) {
 	}
 	defer d.kept.remove(c)
 	for err := error(nil); err == nil; report, err = stream.Recv() {
+		c.term.Store(report.Term)
 		d.reports.add(report)
 	}
 }
 
 // openWatch returns a WatchLeader stream and its first message. Both are nil unless a server of the
 // member's own cluster has responded.
-func (d *Dialer) openWatch(ctx context.Context, c *serverConn) (apiv1.Cluster_WatchLeaderClient, *apiv1.WatchLeaderResponse) {
-	stream, err := apiv1.NewClusterClient(c.rpc).WatchLeader(d.Cluster.ID.Attach(ctx), &apiv1.WatchLeaderRequest{})
+func (d *Dialer) openWatch(c *serverConn) (apiv1.Cluster_WatchLeaderClient, *apiv1.WatchLeaderResponse) {
+	stream, err := apiv1.NewClusterClient(c.rpc).WatchLeader(d.Cluster.ID.Attach(c.watching), &apiv1.WatchLeaderRequest{})
 	if err != nil {
 		return nil, nil
 	}
@@ -89,34 +98,4 @@ func (d *Dialer) openWatch(ctx context.Context, c *serverConn) (apiv1.Cluster_Wa
 		return nil, nil
 	}
 	return stream, first
-}
-
-// discard keeps later attempts from using c. The streams on it continue.
-func (d *Dialer) discard(c *serverConn) {
-	d.kept.remove(c)
-	c.distrust()
-}
-
-// Probe sends a request on each kept connection. Call it if a keepalive is late: a firewall may have
-// forgotten all connections, and the search would lose a part of the lease on each.
-func (d *Dialer) Probe() {
-	for _, c := range d.kept.all() {
-		if c.probing.Swap(true) {
-			continue
-		}
-		d.Tasks.Go(func() {
-			defer c.probing.Store(false)
-			// Any response will do. If the connection has failed, its watch ends too.
-			_, _ = apiv1.NewClusterClient(c.rpc).Discover(d.Cluster.ID.Attach(c.distrusted), &apiv1.DiscoverRequest{})
-		})
-	}
-}
-
-// DiscardUnresponsive discards the kept connections on which a probe is still waiting.
-func (d *Dialer) DiscardUnresponsive() {
-	for _, c := range d.kept.all() {
-		if c.probing.Load() {
-			d.discard(c)
-		}
-	}
 }

@@ -59,6 +59,12 @@ func (c coverage) serverAt(address string) string {
 	return ""
 }
 
+// hasWorked reports whether an endpoint is a kept connection, or an address that has led to a server.
+func (c coverage) hasWorked(endpoint string) bool {
+	address, server := splitEndpoint(endpoint)
+	return server != "" || c.leadsTo[address] != ""
+}
+
 // round returns the endpoints that a search asks for the leader: the kept connections, and without a
 // majority also the configured addresses.
 func (c coverage) round() (endpoints []string) {

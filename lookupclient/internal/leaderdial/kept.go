@@ -20,13 +20,16 @@ func newKeptConns() *keptConns {
 	return &keptConns{conns: map[string]*serverConn{}, leadsTo: map[string]string{}}
 }
 
-// add keeps c, unless the server has a connection. It reports whether it did.
+// add keeps c, unless the server has a connection that is not suspect. It reports whether it did.
 func (k *keptConns) add(server string, c *serverConn) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.leadsTo[c.address] = server
-	if k.conns[server] != nil {
-		return false
+	if old := k.conns[server]; old != nil {
+		if !old.isSuspect() {
+			return false
+		}
+		old.endWatch()
 	}
 	k.conns[server] = c
 	return true
@@ -39,14 +42,15 @@ func (k *keptConns) remove(c *serverConn) {
 	maps.DeleteFunc(k.conns, func(_ string, other *serverConn) bool { return other == c })
 }
 
-// acquire returns the connection to a server, or nil. The caller must release it.
+// acquire returns the connection to a server, or nil if it is missing or suspect. The caller must release it.
 func (k *keptConns) acquire(server string) *serverConn {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	c := k.conns[server]
-	if c != nil {
-		c.users.Add(1)
+	if c == nil || c.isSuspect() {
+		return nil
 	}
+	c.users.Add(1)
 	return c
 }
 
@@ -79,13 +83,15 @@ func (k *keptConns) forgetAddresses(known []string) {
 	})
 }
 
-// describe returns a copy of what is kept and known.
+// describe returns a copy of what is kept and known. It omits suspect connections.
 func (k *keptConns) describe() coverage {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	via := map[string]string{}
 	for server, c := range k.conns {
-		via[server] = c.address
+		if !c.isSuspect() {
+			via[server] = c.address
+		}
 	}
 	return coverage{via: via, leadsTo: maps.Clone(k.leadsTo), listed: k.listed}
 }

@@ -38,6 +38,13 @@ func (r *leaderReports) successorOf(term uint64) <-chan Leader {
 	return successor
 }
 
+// isSuccessor reports whether term is later than that of the member's leader.
+func (r *leaderReports) isSuccessor(term uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return term > r.term
+}
+
 func (r *leaderReports) notifyLocked() {
 	if r.successor != nil && r.latest.GetTerm() > r.term {
 		r.successor <- Leader{Name: r.latest.Leader, Address: r.latest.Address}

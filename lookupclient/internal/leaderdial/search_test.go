@@ -163,6 +163,21 @@ func TestSearch(t *testing.T) {
 			{10, unreachable("s1"), "f>s1 timeout=300"},
 			{3000, redirect("f>s1", "s2"), "fail s1: down, no server accepted the member"},
 		}},
+		{name: "a successor with a kept connection gets more time", configured: "s1#s1 f#f", events: []event{
+			{0, start("s1#s1"), "s1#s1 timeout=1000"},
+			{1000, timeout, "f#f timeout=300"},
+			{1010, redirect("f#f", "s1#s1"), "f#f>s1#s1 timeout=300"},
+		}},
+		{name: "that time doubles if the connection delivers a report", configured: "f#f", events: []event{
+			{0, start("alive#alive"), "alive#alive timeout=1000"},
+			{1000, timeout, "timeout=1000"},
+			{2000, timeout, "f#f timeout=300"},
+		}},
+		{name: "a relay waits for a leader with a kept connection", configured: "f#f", events: []event{
+			{0, start(""), "f#f timeout=300"},
+			{0, redirect("f#f", "s1#s1"), "s1#s1 timeout=1000 relay=1000"},
+			{1000, relayDue, "f#f>s1#s1 timeout=300"},
+		}},
 		{name: "only another cluster responds", configured: "s1 s2", events: []event{
 			{0, start(""), "s1 timeout=300"},
 			{10, refusal("s1", apiv1.ReasonClusterMismatch), "s2 timeout=300"},
@@ -188,7 +203,9 @@ func TestSearch(t *testing.T) {
 			s := newSearch(strings.Fields(tt.configured), tt.previous)
 			began := time.Unix(1_000_000, 0)
 			for _, e := range tt.events {
-				at := situation{now: began.Add(time.Duration(e.ms) * time.Millisecond), reserve: strings.Fields(tt.discovered)}
+				at := situation{now: began.Add(time.Duration(e.ms) * time.Millisecond), reserve: strings.Fields(tt.discovered), patience: time.Second}
+				at.hasWorked = coverage{}.hasWorked
+				at.hasReported = func(endpoint string) bool { return e.ms > 0 && endpoint == "alive#alive" }
 				if got := describe(e.apply(s, at)); got != e.want {
 					t.Fatalf("at %d ms: got %q, want %q", e.ms, got, e.want)
 				}
