@@ -62,6 +62,11 @@ class Psycopg2(Driver):
 
 
 class Psycopg3(Driver):
+    def prepare(self, connection: Any) -> None:
+        super().prepare(connection)
+        default_dumper = import_module("psycopg.types.string").StrDumperUnknown
+        connection.adapters.register_dumper(str, default_dumper)
+
     def _reset_decoders(self, cursor: Any) -> None:
         cursor.row_factory = import_module("psycopg.rows").tuple_row
         cursor.adapters.register_loader("text", import_module("psycopg.types.string").TextLoader)

@@ -7,6 +7,7 @@ var pythonTraps = []trap{
 	{"close-frees-connections", threads, closeFreesConnections},
 	{"failed-open-frees-connections", threads, failedOpenFreesConnections},
 	{"pooled-connection", psycopg3, pooledConnectionWarns},
+	{"encoder-of-pool", psycopg3, texts("own-encoder")},
 	{"scalar-rows", psycopg3, texts("scalar-rows")},
 	{"json-codec", asyncpg, jsonCodec},
 

@@ -75,6 +75,22 @@ def own_decoder(session: Session, target: Target) -> None:
     session.pool = connect
 
 
+class TrimmingDumper(psycopg.adapt.Dumper):
+    def dump(self, obj: str) -> bytes:
+        return obj.strip().encode()
+
+
+def own_encoder(session: Session, target: Target) -> None:
+    """The application trims its texts, which would give two keys one row."""
+
+    def connect() -> Any:
+        connection = connector(target)()
+        connection.adapters.register_dumper(str, TrimmingDumper)
+        return connection
+
+    session.pool = connect
+
+
 def scalar_rows(session: Session, target: Target) -> None:
     session.pool = connector(target, row_factory=lambda _: lambda values: values[0])
 
@@ -117,6 +133,7 @@ VARIANTS: dict[str, Variant] = {
     "kept-connection": kept_connection,
     "query-timeout": query_timeout,
     "own-decoder": own_decoder,
+    "own-encoder": own_encoder,
     "scalar-rows": scalar_rows,
     "json-codec": json_codec,
     "pooled-connection": pooled_connection,
