@@ -1,6 +1,7 @@
 package leaderdial
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -59,10 +60,10 @@ func (c coverage) serverAt(address string) string {
 	return ""
 }
 
-// hasWorked reports whether an endpoint is a kept connection, or an address that has led to a server.
-func (c coverage) hasWorked(endpoint string) bool {
+// serverBehind returns the server that an endpoint has led to, or "" if it has never worked.
+func (c coverage) serverBehind(endpoint string) string {
 	address, server := splitEndpoint(endpoint)
-	return server != "" || c.leadsTo[address] != ""
+	return cmp.Or(server, c.leadsTo[address])
 }
 
 // round returns the endpoints that a search asks for the leader: the kept connections, and without a

@@ -204,7 +204,7 @@ func TestSearch(t *testing.T) {
 			began := time.Unix(1_000_000, 0)
 			for _, e := range tt.events {
 				at := situation{now: began.Add(time.Duration(e.ms) * time.Millisecond), reserve: strings.Fields(tt.discovered), patience: time.Second}
-				at.hasWorked = coverage{}.hasWorked
+				at.deservesPatience = func(endpoint string) bool { return strings.Contains(endpoint, "#") }
 				at.hasReported = func(endpoint string) bool { return e.ms > 0 && endpoint == "alive#alive" }
 				if got := describe(e.apply(s, at)); got != e.want {
 					t.Fatalf("at %d ms: got %q, want %q", e.ms, got, e.want)
