@@ -183,6 +183,34 @@ func TestClose_TransfersLeadership(t *testing.T) {
 	})
 }
 
+// In a rolling restart, many members have yet to reconnect to the server that has just returned.
+func TestClose_TransferAvoidsNewServers(t *testing.T) {
+	restart := func(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) {
+		s.Stop()
+		s.Start()
+		nodetest.AwaitConvergence(t, c, 3)
+		time.Sleep(5 * time.Second)
+	}
+	for name, restarted := range map[string][]int{"first": {0}, "second": {1}, "both": {0, 1}, "both in reverse": {1, 0}} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+				l := c.Leader(nil)
+				nodetest.AwaitConvergence(t, c, 3)
+				followers := c.Others(l)
+				time.Sleep(time.Second)
+				for _, i := range restarted {
+					restart(t, c, followers[i])
+				}
+				l.Stop()
+				want := followers[1-restarted[len(restarted)-1]]
+				if got := c.Leader(l); got != want {
+					t.Errorf("%s leads, want %s, which has run for longer", got.Name, want.Name)
+				}
+			})
+		})
+	}
+}
+
 // Dead machines never respond, and a closing leader has only two seconds to transfer leadership.
 func TestClose_TransferSkipsDeadServers(t *testing.T) {
 	if testing.Short() {

@@ -315,14 +315,14 @@ func (m *Manager) checkQuorumWithout(ctx context.Context, g *raftgroup.Group, na
 		// applied.
 		return ctx.Err()
 	}
-	responsive = append(responsive, m.config.Name)
+	responsive = append(responsive, voter{name: m.config.Name})
 	voters, up := 0, 0
 	for _, s := range g.Servers() {
 		if !s.Voter || s.Name == name {
 			continue
 		}
 		voters++
-		if slices.Contains(responsive, s.Name) {
+		if slices.ContainsFunc(responsive, func(v voter) bool { return v.name == s.Name }) {
 			up++
 		}
 	}

@@ -290,6 +290,8 @@ type ProgressResponse struct {
 	WallClockUnixMs int64 `protobuf:"varint,101,opt,name=wall_clock_unix_ms,json=wallClockUnixMs,proto3" json:"wall_clock_unix_ms,omitempty"`
 	// The server has recently stepped down, because its entries did not reach the followers.
 	CouldNotReplicate bool `protobuf:"varint,102,opt,name=could_not_replicate,json=couldNotReplicate,proto3" json:"could_not_replicate,omitempty"`
+	// How long the server has been running, in nanoseconds, or zero if the server is too old.
+	Uptime uint64 `protobuf:"varint,103,opt,name=uptime,proto3" json:"uptime,omitempty"`
 	// Set on request, unless the server is too old.
 	Report        *Report `protobuf:"bytes,50,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -387,6 +389,13 @@ func (x *ProgressResponse) GetCouldNotReplicate() bool {
 		return x.CouldNotReplicate
 	}
 	return false
+}
+
+func (x *ProgressResponse) GetUptime() uint64 {
+	if x != nil {
+		return x.Uptime
+	}
+	return 0
 }
 
 func (x *ProgressResponse) GetReport() *Report {
@@ -1551,7 +1560,7 @@ const file_raftnode_internal_peers_peerv1_peer_proto_rawDesc = "" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\"D\n" +
 	"\x0fProgressRequest\x12\x19\n" +
 	"\bat_least\x18\x01 \x01(\x04R\aatLeast\x12\x16\n" +
-	"\x06report\x182 \x01(\bR\x06report\"\xc7\x02\n" +
+	"\x06report\x182 \x01(\bR\x06report\"\xdf\x02\n" +
 	"\x10ProgressResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
@@ -1562,7 +1571,8 @@ const file_raftnode_internal_peers_peerv1_peer_proto_rawDesc = "" +
 	"\x04slot\x18Z \x01(\tR\x04slot\x12\x18\n" +
 	"\aproblem\x18d \x01(\tR\aproblem\x12+\n" +
 	"\x12wall_clock_unix_ms\x18e \x01(\x03R\x0fwallClockUnixMs\x12.\n" +
-	"\x13could_not_replicate\x18f \x01(\bR\x11couldNotReplicate\x12-\n" +
+	"\x13could_not_replicate\x18f \x01(\bR\x11couldNotReplicate\x12\x16\n" +
+	"\x06uptime\x18g \x01(\x04R\x06uptime\x12-\n" +
 	"\x06report\x182 \x01(\v2\x15.berth.peer.v1.ReportR\x06report\"\xf7\x02\n" +
 	"\x06Report\x127\n" +
 	"\brequests\x18\x01 \x03(\v2\x1b.berth.peer.v1.RequestCountR\brequests\x12\x1f\n" +
