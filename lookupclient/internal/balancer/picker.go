@@ -32,8 +32,8 @@ type pickerBuilder struct{}
 func (pickerBuilder) Build(info base.PickerBuildInfo) grpcbalancer.Picker {
 	p := &picker{}
 	for sc, x := range info.ReadySCs {
-		if detached, ok := sc.(*detachedSubConn); ok {
-			sc = detached.SubConn // gRPC accepts only its own type
+		if wrapped, ok := sc.(*subConn); ok {
+			sc = wrapped.SubConn // gRPC accepts only its own type
 		}
 		p.servers = append(p.servers, readyServer{sc, x.Address.Addr})
 	}

@@ -1,7 +1,6 @@
 package balancer
 
 import (
-	"errors"
 	"math/rand/v2"
 	"time"
 )
@@ -9,63 +8,61 @@ import (
 // This file spreads the TLS handshakes with a server that returns. gRPC redials at once and then every
 // second, so that server would get those of all clients together, just when the members need the CPU time.
 
-// The mean time until a client redials a server that it can do without. With only one working server,
-// no lookup can be hedged, so a second one is more urgent.
-const redialMean, urgentRedialMean = 8 * time.Second, 4 * time.Second
+const (
+	// A client that can do without a server redials it after a random time between these. The minimum leaves
+	// the members time to resume, if that server was the leader. The maximum is two steps of a rolling restart.
+	redialMin, redialMax = 2 * time.Second, 12 * time.Second
+	// redialPatience is how long it waits if it avoids all servers that are connected. They may only be
+	// electing a leader, or busy with the other clients' handshakes.
+	redialPatience = 2 * time.Second
+	// redialCheckEvery is how soon it notices that it can no longer do without the server.
+	redialCheckEvery = 200 * time.Millisecond
+)
 
-var errPostponed = errors.New("the server was lost, and other servers work: it is dialed again later")
-
-// redial is what decides when a server is dialed again.
-type redial struct {
-	connected bool      // gRPC has a connection for the client's calls
-	askedAt   time.Time // when that was lost, or gRPC has last asked to dial; zero unless it was lost
+// canPostponeRedial reports whether the client can do without a lost server for now.
+func (e *EndpointSet) canPostponeRedial() bool {
+	anyConnected, _ := e.describeConfigured()
+	return e.config.SpreadRedials && anyConnected
 }
 
-// postponeDial returns errPostponed if the client can do without a lost server for now.
-func (e *EndpointSet) postponeDial(endpoint string) error {
+// redialLater calls dial after a random time, or when the other servers have failed. It does not block.
+func (e *EndpointSet) redialLater(dial func()) {
+	workedAt := time.Now()
+	due := workedAt.Add(redialMin + rand.N(redialMax-redialMin))
+	var check func()
+	check = func() {
+		now := time.Now()
+		anyConnected, anyWorks := e.describeConfigured()
+		if anyWorks {
+			workedAt = now
+		}
+		if anyConnected && now.Before(due) && now.Sub(workedAt) < redialPatience {
+			time.AfterFunc(min(due.Sub(now), redialCheckEvery), check)
+			return
+		}
+		dial()
+	}
+	check()
+}
+
+// describeConfigured reports whether a configured server is connected, and whether one also gets calls.
+func (e *EndpointSet) describeConfigured() (anyConnected, anyWorks bool) {
 	e.servers.mu.Lock()
 	defer e.servers.mu.Unlock()
-	r := &e.servers.record(endpoint).redial
-	working := e.countWorkingLocked()
-	if r.askedAt.IsZero() || working == 0 {
-		return nil
-	}
-	mean := redialMean
-	if working < workingMin {
-		mean = urgentRedialMean
-	}
-	// Each moment has the same chance, so the dials are spread whenever the server returns.
-	// After 1 s with a mean of 8 s, the chance is an eighth.
-	waited := time.Since(r.askedAt)
-	r.askedAt = time.Now()
-	if rand.N(mean) < waited {
-		return nil
-	}
-	return errPostponed
-}
-
-// countWorkingLocked returns how many configured servers are connected and get calls.
-func (e *EndpointSet) countWorkingLocked() (count int) {
 	for _, address := range e.configured {
-		if s := e.servers.record(address); s.redial.connected && !s.isAvoided() {
-			count++
+		if s := e.servers.record(address); s.connected {
+			anyConnected = true
+			anyWorks = anyWorks || !s.isAvoided()
 		}
 	}
-	return count
+	return anyConnected, anyWorks
 }
 
-// setRedial records that a connection is ready or lost.
-func (r *Registry) setRedial(endpoint string, state redial) {
+// setConnected records whether gRPC has a connection to endpoint for the client's calls.
+func (r *Registry) setConnected(endpoint string, connected bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.record(endpoint).redial = state
-}
-
-// forgetRedial makes a server that is no longer wanted start afresh, if it is wanted again.
-func (r *Registry) forgetRedial(endpoint string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if s := r.servers[endpoint]; s != nil {
-		s.redial = redial{}
+	if s := r.servers[endpoint]; s != nil || connected { // a server that was forgotten needs no record
+		r.record(endpoint).connected = connected
 	}
 }

@@ -370,16 +370,16 @@ func TestConnections_SpreadForReturningServer(t *testing.T) {
 			return count
 		}
 		time.Sleep(time.Second)
-		if m, c := connected(f.members), connected(clients); m > 20 || c > 20 {
-			t.Errorf("after 1 s, %d members and %d clients are connected, want at most 20 of 30 each", m, c)
+		if m, c := connected(f.members), connected(clients); m > 20 || c > 0 {
+			t.Errorf("after 1 s, %d members and %d clients are connected, want at most 20 of 30, and none", m, c)
 		}
 		time.Sleep(4 * time.Second)
 		if got := connected(f.members); got != 30 {
 			t.Errorf("after 5 s, %d members are connected, want 30", got)
 		}
-		time.Sleep(time.Minute)
-		if got := connected(clients); got < 27 { // each second, one in eight dials
-			t.Errorf("after a minute, %d clients are connected, want nearly all 30", got)
+		time.Sleep(8 * time.Second)
+		if got := connected(clients); got != 30 {
+			t.Errorf("after 13 s, %d clients are connected, want 30", got)
 		}
 	})
 }
