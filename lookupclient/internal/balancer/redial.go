@@ -21,8 +21,8 @@ const (
 
 // canPostponeRedial reports whether the client can do without a lost server for now.
 func (e *EndpointSet) canPostponeRedial() bool {
-	anyConnected, _ := e.describeConfigured()
-	return e.config.SpreadRedials && anyConnected
+	anyResponds, _ := e.describeConfigured()
+	return e.config.SpreadRedials && anyResponds
 }
 
 // redialLater calls dial after a random time, or when the other servers have failed. It does not block.
@@ -32,11 +32,11 @@ func (e *EndpointSet) redialLater(dial func()) {
 	var check func()
 	check = func() {
 		now := time.Now()
-		anyConnected, anyWorks := e.describeConfigured()
+		anyResponds, anyWorks := e.describeConfigured()
 		if anyWorks {
 			workedAt = now
 		}
-		if anyConnected && now.Before(due) && now.Sub(workedAt) < redialPatience {
+		if anyResponds && now.Before(due) && now.Sub(workedAt) < redialPatience {
 			time.AfterFunc(min(due.Sub(now), redialCheckEvery), check)
 			return
 		}
@@ -45,17 +45,32 @@ func (e *EndpointSet) redialLater(dial func()) {
 	check()
 }
 
-// describeConfigured reports whether a configured server is connected, and whether one also gets calls.
-func (e *EndpointSet) describeConfigured() (anyConnected, anyWorks bool) {
+// describeConfigured reports whether a configured server is connected and keeps no caller waiting, and
+// whether such a server also gets new calls.
+func (e *EndpointSet) describeConfigured() (anyResponds, anyWorks bool) {
 	e.servers.mu.Lock()
 	defer e.servers.mu.Unlock()
 	for _, address := range e.configured {
-		if s := e.servers.record(address); s.connected {
-			anyConnected = true
+		if s := e.servers.record(address); s.connected && !s.keepsCallerWaiting() {
+			anyResponds = true
 			anyWorks = anyWorks || !s.isAvoided()
 		}
 	}
-	return anyConnected, anyWorks
+	return anyResponds, anyWorks
+}
+
+// keepsCallerWaiting reports whether a unary call to s is slow. Streams do not count: each cache has one,
+// and they all move in a failover.
+func (s *server) keepsCallerWaiting() bool {
+	if s.tenure != nil && len(s.tenure.waiting) > 0 {
+		return true
+	}
+	for call := range s.waiting {
+		if !call.isStream {
+			return true
+		}
+	}
+	return false
 }
 
 // setConnected records whether gRPC has a connection to endpoint for the client's calls.
