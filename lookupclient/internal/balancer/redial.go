@@ -9,54 +9,63 @@ import (
 // second, so that server would get those of all clients together, just when the members need the CPU time.
 
 const (
-	// A client that can do without a server redials it after a random time between these. The minimum leaves
-	// the members time to resume, if that server was the leader. The maximum is two steps of a rolling restart.
-	redialMin, redialMax = 2 * time.Second, 12 * time.Second
-	// redialPatience is how long it waits if it avoids all servers that are connected. They may only be
-	// electing a leader, or busy with the other clients' handshakes.
-	redialPatience = 2 * time.Second
-	// redialCheckEvery is how soon it notices that it can no longer do without the server.
-	redialCheckEvery = 200 * time.Millisecond
+	// failoverTime is how long a failover may keep the servers and the members busy.
+	failoverTime = 2 * time.Second
+	// redialSpread is the longest time that a redial waits outside failovers: two steps of a rolling restart.
+	redialSpread = 10 * time.Second
+	// redialTick is how soon a client notices that it can no longer do without a server.
+	redialTick = 200 * time.Millisecond
 )
 
 // canPostponeRedial reports whether the client can do without a lost server for now.
 func (e *EndpointSet) canPostponeRedial() bool {
-	anyResponds, _ := e.describeConfigured()
-	return e.config.SpreadRedials && anyResponds
+	return e.config.SpreadRedials && e.describeConfigured().anyResponds
 }
 
 // redialLater calls dial after a random time, or when the other servers have failed. It does not block.
+// The time does not run just after the loss of any server, because that may have been the leader.
 func (e *EndpointSet) redialLater(dial func()) {
-	workedAt := time.Now()
-	due := workedAt.Add(redialMin + rand.N(redialMax-redialMin))
-	var check func()
-	check = func() {
-		now := time.Now()
-		anyResponds, anyWorks := e.describeConfigured()
-		if anyWorks {
-			workedAt = now
+	left, workedAt := rand.N(redialSpread), time.Now()
+	var tick func()
+	tick = func() {
+		others := e.describeConfigured()
+		if time.Since(others.lostAt) > failoverTime {
+			left -= redialTick
 		}
-		if anyResponds && now.Before(due) && now.Sub(workedAt) < redialPatience {
-			time.AfterFunc(min(due.Sub(now), redialCheckEvery), check)
+		if others.anyWorks {
+			workedAt = time.Now()
+		}
+		mayRecover := time.Since(workedAt) < failoverTime // they may only be electing a leader, or be busy
+		if left > 0 && others.anyResponds && mayRecover {
+			time.AfterFunc(redialTick, tick)
 			return
 		}
 		dial()
 	}
-	check()
+	time.AfterFunc(redialTick, tick)
 }
 
-// describeConfigured reports whether a configured server is connected and keeps no caller waiting, and
-// whether such a server also gets new calls.
-func (e *EndpointSet) describeConfigured() (anyResponds, anyWorks bool) {
+// configuredState sums up the configured servers.
+type configuredState struct {
+	anyResponds bool      // one is connected, and keeps no caller waiting
+	anyWorks    bool      // such a server also gets new calls
+	lostAt      time.Time // when a connection has last ended
+}
+
+func (e *EndpointSet) describeConfigured() (state configuredState) {
 	e.servers.mu.Lock()
 	defer e.servers.mu.Unlock()
 	for _, address := range e.configured {
-		if s := e.servers.record(address); s.connected && !s.keepsCallerWaiting() {
-			anyResponds = true
-			anyWorks = anyWorks || !s.isAvoided()
+		s := e.servers.record(address)
+		if s.connected && !s.keepsCallerWaiting() {
+			state.anyResponds = true
+			state.anyWorks = state.anyWorks || !s.isAvoided()
+		}
+		if s.lostAt.After(state.lostAt) {
+			state.lostAt = s.lostAt
 		}
 	}
-	return anyResponds, anyWorks
+	return state
 }
 
 // keepsCallerWaiting reports whether a unary call to s is slow. Streams do not count: each cache has one,
@@ -73,11 +82,18 @@ func (s *server) keepsCallerWaiting() bool {
 	return false
 }
 
-// setConnected records whether gRPC has a connection to endpoint for the client's calls.
-func (r *Registry) setConnected(endpoint string, connected bool) {
+// noteConnected records that gRPC has a connection to endpoint for the client's calls.
+func (r *Registry) noteConnected(endpoint string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if s := r.servers[endpoint]; s != nil || connected { // a server that was forgotten needs no record
-		r.record(endpoint).connected = connected
+	r.record(endpoint).connected = true
+}
+
+// noteLost records the end of that connection.
+func (r *Registry) noteLost(endpoint string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if s := r.servers[endpoint]; s != nil { // a server that was forgotten needs no record
+		s.connected, s.lostAt = false, time.Now()
 	}
 }

@@ -7,27 +7,35 @@ import (
 )
 
 func TestRedialLater(t *testing.T) {
-	const other = "s2:7420"
+	const lost, other, third = "s1:7420", "s2:7420", "s3:7420"
+	const latest = failoverTime + redialSpread
 	for _, c := range []struct {
 		name             string
-		meanwhile        func(*Registry) // happens to the only other server
+		meanwhile        func(*Registry) // happens while only other is connected
 		earliest, latest time.Duration   // of the dials
 	}{
-		{"it works", func(*Registry) {}, redialMin, redialMax},
-		{"it is lost", func(r *Registry) { r.setConnected(other, false) }, 0, redialCheckEvery},
-		{"it stays unready", func(r *Registry) { r.markLeft(other) }, redialPatience, redialPatience + redialCheckEvery},
+		{"it works", func(*Registry) {}, failoverTime, latest},
+		{"it is lost", func(r *Registry) { r.noteLost(other) }, 0, redialTick},
+		{"it stays unready", func(r *Registry) { r.markLeft(other) }, failoverTime, failoverTime + redialTick},
 		{"it is unready for a second", func(r *Registry) {
 			r.markLeft(other)
 			time.Sleep(time.Second)
 			r.markReady(other)
-		}, redialMin, redialMax},
+		}, failoverTime, latest},
+		{"another failover follows", func(r *Registry) {
+			r.noteConnected(third)
+			time.Sleep(failoverTime - time.Millisecond)
+			r.noteLost(third)
+		}, 2 * failoverTime, failoverTime + latest},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				servers := NewRegistry()
-				e := NewEndpointSet(servers, EndpointConfig{Servers: []string{"s1:7420", other}, SpreadRedials: true})
+				e := NewEndpointSet(servers, EndpointConfig{Servers: []string{lost, other, third}, SpreadRedials: true})
 				defer e.Close()
-				servers.setConnected(other, true)
+				servers.noteConnected(other)
+				servers.noteConnected(lost)
+				servers.noteLost(lost)
 				const clients = 200
 				begin, dialed := time.Now(), make(chan time.Duration, clients)
 				for range clients {

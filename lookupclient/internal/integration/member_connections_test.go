@@ -400,6 +400,29 @@ func TestConnections_NoneToBusyLeader(t *testing.T) {
 	})
 }
 
+// A member without a majority would need a handshake in the next failover, so it does not spare a busy leader.
+func TestConnections_MajorityDespiteBusyLeader(t *testing.T) {
+	withFleet(t, 3, func(t *testing.T, f *countedFleet) {
+		leader := f.c.Leader(nil)
+		for _, m := range f.members {
+			f.c.Network.Delay(m.name, leader.Host, 150*time.Millisecond)
+		}
+		followers := f.c.Others(leader)
+		for _, s := range followers {
+			s.Stop()
+			s.Start()
+			time.Sleep(time.Second) // it catches up
+		}
+		time.Sleep(5 * time.Second)
+		for _, m := range f.members {
+			mustGuess := m.name == "load-balancer" // which may lead it to the leader again
+			if !mustGuess && m.openTo(followers[0])+m.openTo(followers[1]) == 0 {
+				t.Errorf("%s is connected to no follower", m.name)
+			}
+		}
+	})
+}
+
 // The member finds its connections dead while its keepalive is overdue, so they do not delay the search.
 func TestConnections_FirewallForgetsAll(t *testing.T) {
 	forEachSize(t, func(t *testing.T, f *countedFleet) {
