@@ -88,7 +88,11 @@ func (r *fleetRound) measureRollingRestart(ctx context.Context, name string, pau
 	return r.recordFault(ctx, name, traffic, begin)
 }
 
+// startTraffic prepares for a fault. As before a Go benchmark, the garbage of earlier parts is collected.
 func (r *fleetRound) startTraffic(ctx context.Context) (*traffic, error) {
+	if err := r.command("collect"); err != nil {
+		return nil, err
+	}
 	return startTraffic(ctx, r.cluster, &r.keys)
 }
 
