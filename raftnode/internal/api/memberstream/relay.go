@@ -85,14 +85,21 @@ func relay(
 	if err != nil {
 		return err
 	}
+	// This precedes Recv, because either may wait for gRPC to retry the stream. The other would then wait for a
+	// mutex, which stops the clock of a test in virtual time. A member sends no more until it has a response.
+	_ = upstream.Send(first) // Recv reports why a Send failed
+
 	go func() { // exits with the member's stream, which ends when the handler returns
-		for msg := first; upstream.Send(msg) == nil; { // Recv reports why a Send failed
-			var err error
-			if msg, err = member.Recv(); errors.Is(err, io.EOF) {
+		for {
+			msg, err := member.Recv()
+			if errors.Is(err, io.EOF) {
 				_ = upstream.CloseSend() // always returns nil
 				return
 			} else if err != nil {
 				cancel(err)
+				return
+			}
+			if upstream.Send(msg) != nil {
 				return
 			}
 		}
