@@ -32,7 +32,7 @@ func TestReleases_PagesNameTheirCommits(t *testing.T) {
 	var version, commit string
 	for line := range strings.Lines(read("test/compat/releases.txt")) {
 		version, commit, _ = strings.Cut(strings.TrimSpace(line), " ")
-		if want := "## " + version + "\n\nCommit `" + commit + "`."; !strings.Contains(read("CHANGELOG.md"), want) {
+		if want := "| " + version + " | `" + commit + "` |"; !strings.Contains(read("CHANGELOG.md"), want) {
 			t.Errorf("the changelog lacks %q", want)
 		}
 	}
@@ -48,7 +48,7 @@ func TestLastRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := "v" + string(regexp.MustCompile(`(?m)^## ([0-9.]+)`).FindSubmatch(changelog)[1]); lastRelease != want {
+	if want := "v" + string(regexp.MustCompile(`(?m)^\| ([0-9.]+) \|`).FindSubmatch(changelog)[1]); lastRelease != want {
 		t.Errorf("lastRelease = %s, want %s as in the changelog", lastRelease, want)
 	}
 }
