@@ -148,12 +148,12 @@ func TestEnvironment_Kubernetes(t *testing.T) {
 
 func TestEnvironment_Notes(t *testing.T) {
 	for _, tt := range []struct{ variable, command, want string }{
-		{"BERTH_HOST=db.example", "certs shop", "note: BERTH_HOST=db.example in the environment sets --host\n"},
-		{"BERTH_HOST=a", "certs shop -o json", `{"note":"BERTH_HOST=a in the environment sets --host"}` + "\n"},
+		{"BERTH_DIR=pki", "certs shop", "note: BERTH_DIR=pki in the environment sets --dir\n"},
+		{"BERTH_DIR=a", "certs shop -o json", `{"note":"BERTH_DIR=a in the environment sets --dir"}` + "\n"},
 		{"BERTH_DATA_DIR=/a b", "dev reset", "note: BERTH_DATA_DIR='/a b' in the environment sets --data-dir\n"},
 		{"BERTH_FOR=1h", "member block m", "note: BERTH_FOR=1h in the environment sets --for\n"},
-		{"BERTH_HOST=a", "certs shop --host b", ""},
-		{"BERTH_HOST=", "certs shop", ""},
+		{"BERTH_DIR=a", "certs shop --dir b", ""},
+		{"BERTH_HOST=a", "certs shop", ""},
 		{"BERTH_TIMEOUT=", "place cart/1", ""},
 		{"BERTH_SERVER=a:1", "place cart/1", ""},
 		{"BERTH_KIND=cart", "list", ""},

@@ -20,6 +20,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/proctest"
 )
 
@@ -36,6 +37,7 @@ var scriptCommands = map[string]func(*testscript.TestScript, bool, []string){
 	"damage":  damageScript,
 	"gone":    goneScript,
 	"history": historyScript,
+	"norole":  noRoleScript,
 }
 
 // scriptTimeout is the timeout of the commands that wait for something.
@@ -230,6 +232,15 @@ func damageScript(ts *testscript.TestScript, neg bool, args []string) {
 		b[len(b)/2] ^= 0x10
 	}
 	ts.Check(os.WriteFile(path, b, 0o600))
+}
+
+// noRoleScript implements `norole NAME`. It issues certs/NAME.crt without a role, as other CAs do.
+func noRoleScript(ts *testscript.TestScript, neg bool, args []string) {
+	wantArgs(ts, neg, args, 1, "norole NAME")
+	ca, _, err := mtls.OpenAuthority(ts.MkAbs("certs"))
+	ts.Check(err)
+	_, err = ca.IssueProfile(args[0], time.Hour, mtls.Profile{})
+	ts.Check(err)
 }
 
 // goneScript implements `gone PID…`. It waits until the processes have exited.

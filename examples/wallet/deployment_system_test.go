@@ -68,7 +68,7 @@ func startDeployment(t *testing.T) *deployment {
 // startCluster starts one server. Its long lease outlasts a busy machine, and leaves it to the
 // reaper or the restarted member to free the wallets of a crashed process.
 func (d *deployment) startCluster() {
-	for _, args := range []string{"s1 --host 127.0.0.1", "wallet --role member --kinds wallet", "admin --role admin", "revoke --refresh"} {
+	for _, args := range []string{"s1 --host 127.0.0.1", "wallet --role member --kinds wallet", "admin --role admin"} {
 		if status := d.Berth("certs", strings.Fields("certs "+args)...).Start().Status(); status != 0 {
 			d.T.Fatalf("berth certs %s: got status %d, want 0", args, status)
 		}

@@ -37,8 +37,9 @@ type Authority struct {
 	pair tls.Certificate
 }
 
-// OpenAuthority loads the CA in dir. If there is none, it creates the CA and the directory, and
-// created is true. If several callers race, one creates the CA and all of them load it.
+// OpenAuthority loads the CA in dir. If there is none, it creates the directory, the CA and its empty
+// revocation list, and created is true. If several callers race, one creates the CA and all of
+// them load it.
 func OpenAuthority(dir string) (a *Authority, created bool, err error) {
 	cert, key := filepath.Join(dir, AuthorityCert), filepath.Join(dir, AuthorityKey)
 	if _, statErr := os.Lstat(cert); errors.Is(statErr, fs.ErrNotExist) {
@@ -73,7 +74,8 @@ func makeAuthority(dir, certPath, keyPath string) (created bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if _, err := writePEM(keyPath, "PRIVATE KEY", own, 0o600, false); err != nil {
+	keyIsNew, err := writePEM(keyPath, "PRIVATE KEY", own, 0o600, false)
+	if err != nil {
 		return false, err
 	}
 	text, err := readPEM(keyPath)
@@ -96,7 +98,15 @@ func makeAuthority(dir, certPath, keyPath string) (created bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	return writePEM(certPath, "CERTIFICATE", cert, 0o644, false)
+	created, err = writePEM(certPath, "CERTIFICATE", cert, 0o644, false)
+	if err != nil || !keyIsNew { // an older key may have signed a list
+		return created, err
+	}
+	a, err := LoadAuthority(dir)
+	if err == nil {
+		_, err = a.StartCRL()
+	}
+	return created, err
 }
 
 // NotAfter returns the expiry of the CA certificate. All certificates that it signed become invalid
@@ -110,50 +120,6 @@ type Profile struct {
 	// Role may be [role.None]. Kinds limits the holder to those kinds, unless it is empty.
 	Role  role.Role
 	Kinds []string
-}
-
-// Profile returns the profile of the named certificate, or the zero value if it does not exist.
-func (a *Authority) Profile(name string) (p Profile, err error) {
-	path := filepath.Join(a.dir, name+".crt")
-	text, err := readPEM(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return p, nil
-	}
-	if err != nil {
-		return p, fmt.Errorf("%s: %w", path, err)
-	}
-	block, _ := pem.Decode(text)
-	if block == nil {
-		return p, fmt.Errorf("no PEM certificate in %s", path)
-	}
-	cert, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		return p, fmt.Errorf("%s: %w", path, err)
-	}
-	return profileOf(cert), nil
-}
-
-// LastProfile returns the profile of the certificate that a new one of that name would succeed: NAME.crt
-// or, if that file is missing or damaged, the newest copy that a has kept. It skips unreadable files.
-func (a *Authority) LastProfile(name string) (p Profile, found bool) {
-	if cert, err := ReadCertificate(filepath.Join(a.dir, name+".crt")); err == nil {
-		return profileOf(cert), true
-	}
-	var issued, written time.Time
-	entries, _ := os.ReadDir(filepath.Join(a.dir, issuedDir))
-	for _, entry := range entries {
-		cert, err := ReadCertificate(filepath.Join(a.dir, issuedDir, entry.Name()))
-		if err != nil || cert.Subject.CommonName != name {
-			continue
-		}
-		// A certificate has its time in whole seconds, so the file's time breaks a tie.
-		info, err := entry.Info()
-		if err == nil && cmp.Or(cert.NotBefore.Compare(issued), info.ModTime().Compare(written)) > 0 {
-			p, found = profileOf(cert), true
-			issued, written = cert.NotBefore, info.ModTime()
-		}
-	}
-	return p, found
 }
 
 func profileOf(cert *x509.Certificate) (p Profile) {
@@ -237,15 +203,21 @@ func sign(template, authority *x509.Certificate, key, signer any) (der []byte, e
 	return x509.CreateCertificate(rand.Reader, template, cmp.Or(authority, template), own.Public(), signer)
 }
 
-// writePEM writes a file atomically. If replace is false, an existing file is kept and written is
-// false, except on a file system without hard links, where the file is always replaced.
+// writePEM is like [writeFile] for one PEM block.
 func writePEM(path, kind string, der []byte, mode fs.FileMode, replace bool) (written bool, err error) {
+	return writeFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), mode, replace)
+}
+
+// writeFile writes a file atomically. If replace is false, an existing file is kept and written is
+// false, except on a file system without hard links, where the file is always replaced.
+func writeFile(path string, content []byte, mode fs.FileMode, replace bool) (written bool, err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = os.Remove(f.Name()) }() // already gone after a rename
-	err = errors.Join(pem.Encode(f, &pem.Block{Type: kind, Bytes: der}), f.Chmod(mode), f.Close())
+	_, err = f.Write(content)
+	err = errors.Join(err, f.Chmod(mode), f.Close())
 	if err != nil {
 		return false, err
 	}

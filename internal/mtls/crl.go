@@ -213,7 +213,7 @@ func readCRLs(path string) ([]*x509.RevocationList, error) {
 	}
 	text, err := cleanPEM(raw)
 	if err != nil {
-		return nil, errors.New("the file is empty, truncated, or neither PEM nor DER; berth certs revoke --refresh writes a list")
+		return nil, errors.New("the file is empty, truncated, or neither PEM nor DER")
 	}
 	const begin, end = "\n-----BEGIN X509 CRL-----", "-----END X509 CRL"
 	blocks := strings.Split("\n"+string(text), begin)[1:]

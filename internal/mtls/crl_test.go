@@ -100,9 +100,6 @@ func wantError(t *testing.T, what string, err error, want string) {
 func TestCRL_ReloadsIndependently(t *testing.T) {
 	a := authority(t)
 	files, alice, path := open(t, a, "s1", "s1").files, open(t, a, "alice"), filepath.Join(a.dir, AuthorityCRL)
-	if _, err := a.Revoke(); err != nil {
-		t.Fatal(err)
-	}
 	server, err := OpenWithCRL(files, path)
 	if err != nil {
 		t.Fatal(err)
@@ -179,8 +176,8 @@ func TestRevoke_Concurrent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := len(list.RevokedCertificateEntries); n != 5 || list.Number.Int64() != 5 {
-		t.Errorf("got %d entries in list number %v, want 5 and 5", n, list.Number)
+	if n := len(list.RevokedCertificateEntries); n != 5 || list.Number.Int64() != 6 {
+		t.Errorf("got %d entries in list number %v, want 5 and 6", n, list.Number)
 	}
 }
 

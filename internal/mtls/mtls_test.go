@@ -201,13 +201,13 @@ func TestOpenAuthority_Concurrent(t *testing.T) {
 	}
 }
 
-func TestAuthority_ProfileHosts(t *testing.T) {
+func TestFindPrevious_Hosts(t *testing.T) {
 	a := authority(t)
 	open(t, a, "s1", "s1.berth", "10.0.0.1")
 	open(t, a, "shop")
 	for name, want := range map[string][]string{"s1": {"s1.berth", "10.0.0.1"}, "shop": nil, "s2": nil} {
-		if p, err := a.Profile(name); err != nil || !slices.Equal(p.Hosts, want) {
-			t.Errorf("%s: hosts = %v, %v; want %v", name, p.Hosts, err, want)
+		if p := FindPrevious(a.dir, name); !slices.Equal(p.Hosts, want) {
+			t.Errorf("%s: hosts = %v, want %v", name, p.Hosts, want)
 		}
 	}
 }

@@ -1,8 +1,10 @@
 package mtls
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -11,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -22,6 +25,14 @@ const (
 	issuedDir = "issued"
 	// crlLockTimeout is how long Revoke waits for another process.
 	crlLockTimeout = 5 * time.Second
+)
+
+var (
+	// ErrNoCRL means that an [Authority] has neither a list nor a record of one. Up to release 0.13.0, a
+	// CA started without a list and kept no record, so only its owner knows whether it has had one.
+	ErrNoCRL = errors.New("a new list would lift any earlier revocations")
+	// ErrCRLLost means that the last list of an [Authority] is not in its directory.
+	ErrCRLLost = errors.New("a new list would lift earlier revocations")
 )
 
 // ReadCertificate returns the first certificate in a PEM file.
@@ -83,42 +94,111 @@ func (a *Authority) Issued(name string) (current *x509.Certificate, others []*x5
 	return current, others, nil
 }
 
-// Revoke adds serial numbers to the list in [AuthorityCRL], which it creates if necessary, and
-// returns the new list. The list is valid for as long as the CA. After an error it is unchanged.
+// Revoke adds serial numbers to the list in [AuthorityCRL], and returns the new list. It fails with
+// [ErrNoCRL] or [ErrCRLLost] instead of writing a list that lacks earlier revocations.
 func (a *Authority) Revoke(serials ...*big.Int) (*x509.RevocationList, error) {
-	path := filepath.Join(a.dir, AuthorityCRL)
-	unlock, err := lockFile(path + ".lock")
+	unlock, err := lockFile(a.crlPath() + ".lock")
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	now := time.Now()
-	next := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now.Add(-clockSkew), NextUpdate: a.NotAfter()}
-	switch lists, err := readCRLs(path); {
-	case errors.Is(err, fs.ErrNotExist):
-	case err != nil:
-		return nil, fmt.Errorf("cannot add to %s, which must be restored or deleted first: %w", path, err)
-	case len(lists) > 1 || lists[0].CheckSignatureFrom(a.pair.Leaf) != nil:
-		return nil, fmt.Errorf("cannot add to %s: it has a list of another CA, or several lists; move it away first", path)
-	default:
-		next.RevokedCertificateEntries = lists[0].RevokedCertificateEntries
-		if n := lists[0].Number; n != nil {
-			next.Number.Add(next.Number, n)
-		}
+	last, err := a.lastCRL()
+	if err != nil {
+		return nil, err
 	}
+	entries := last.RevokedCertificateEntries
 	for _, serial := range serials {
 		hasSerial := func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(serial) == 0 }
-		if !slices.ContainsFunc(next.RevokedCertificateEntries, hasSerial) {
-			entry := x509.RevocationListEntry{SerialNumber: serial, RevocationTime: now}
-			next.RevokedCertificateEntries = append(next.RevokedCertificateEntries, entry)
+		if !slices.ContainsFunc(entries, hasSerial) {
+			entries = append(entries, x509.RevocationListEntry{SerialNumber: serial, RevocationTime: time.Now()})
 		}
 	}
-	der, err := x509.CreateRevocationList(rand.Reader, next, a.pair.Leaf, a.pair.PrivateKey.(crypto.Signer)) // as tls.Certificate promises
+	return a.writeCRL(new(big.Int).Add(last.Number, big.NewInt(1)), entries)
+}
+
+// StartCRL writes the first, empty list if Revoke would fail with [ErrNoCRL]. It returns the list in
+// [AuthorityCRL].
+func (a *Authority) StartCRL() (*x509.RevocationList, error) {
+	unlock, err := lockFile(a.crlPath() + ".lock")
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	if last, err := a.lastCRL(); !errors.Is(err, ErrNoCRL) {
+		return last, err
+	}
+	return a.writeCRL(big.NewInt(1), nil)
+}
+
+func (a *Authority) crlPath() string { return filepath.Join(a.dir, AuthorityCRL) }
+
+// crlNumberPath names the file with the number of the last list, which stays if the list is moved away.
+// The name depends on the key, because a directory can get a new CA.
+func (a *Authority) crlNumberPath() string {
+	key := sha256.Sum256(a.pair.Leaf.RawSubjectPublicKeyInfo)
+	return filepath.Join(a.dir, issuedDir, fmt.Sprintf("%X.crlnumber", key[:8]))
+}
+
+// recordedCRLNumber returns the number of the last list that a has recorded, or 0.
+func (a *Authority) recordedCRLNumber() (*big.Int, error) {
+	text, err := readLimited(a.crlNumberPath())
+	if errors.Is(err, fs.ErrNotExist) {
+		return new(big.Int), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	number, ok := new(big.Int).SetString(strings.TrimSpace(string(text)), 10)
+	if !ok {
+		return nil, fmt.Errorf("%s holds no number: if %s is the newest list, delete that file", a.crlNumberPath(), AuthorityCRL)
+	}
+	return number, nil
+}
+
+// lastCRL returns the list in [AuthorityCRL], unless a has written a later one. Its Number is not nil.
+func (a *Authority) lastCRL() (*x509.RevocationList, error) {
+	path := a.crlPath()
+	recorded, err := a.recordedCRLNumber()
+	if err != nil {
+		return nil, err
+	}
+	lists, err := readCRLs(path)
+	switch isMissing := errors.Is(err, fs.ErrNotExist); {
+	case isMissing && recorded.Sign() == 0:
+		return nil, fmt.Errorf("%s is missing, and %w", path, ErrNoCRL)
+	case isMissing:
+		return nil, fmt.Errorf("%s is missing, and %w", path, ErrCRLLost)
+	case err != nil:
+		return nil, fmt.Errorf("cannot add to %s, which must be restored first: %w", path, err)
+	case len(lists) > 1 || lists[0].CheckSignatureFrom(a.pair.Leaf) != nil:
+		return nil, fmt.Errorf("cannot add to %s: it has a list of another CA, or several lists; move it away first", path)
+	}
+	last := lists[0]
+	last.Number = cmp.Or(last.Number, new(big.Int))
+	if last.Number.Cmp(recorded) < 0 {
+		return nil, fmt.Errorf("%s is list number %v, but the CA has written number %v, so %w", path, last.Number, recorded, ErrCRLLost)
+	}
+	return last, nil
+}
+
+// writeCRL signs and writes a list. It is valid for as long as the CA, so nothing has to renew it.
+func (a *Authority) writeCRL(number *big.Int, entries []x509.RevocationListEntry) (*x509.RevocationList, error) {
+	list := &x509.RevocationList{
+		Number: number, ThisUpdate: time.Now().Add(-clockSkew), NextUpdate: a.NotAfter(), RevokedCertificateEntries: entries,
+	}
+	der, err := x509.CreateRevocationList(rand.Reader, list, a.pair.Leaf, a.pair.PrivateKey.(crypto.Signer)) // as tls.Certificate promises
 	if err != nil {
 		return nil, fmt.Errorf("the CA in %s cannot sign a CRL: %w", a.dir, err)
 	}
-	_, err = writePEM(path, crlBlock, der, 0o644, true)
-	return next, err
+	if err := os.MkdirAll(filepath.Join(a.dir, issuedDir), 0o755); err != nil {
+		return nil, err
+	}
+	// The list comes first: after a crash, a record that is ahead of it would refuse every revocation.
+	if _, err := writePEM(a.crlPath(), crlBlock, der, 0o644, true); err != nil {
+		return nil, err
+	}
+	_, err = writeFile(a.crlNumberPath(), fmt.Appendln(nil, number), 0o644, true)
+	return list, err
 }
 
 // lockFile creates a file that no other process has, and returns the function that removes it.

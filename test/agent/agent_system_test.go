@@ -288,12 +288,12 @@ func TestAgent_TLS(t *testing.T) {
 	l.Must(errors.Join(err, labRequest("POST", gateway.Listen, "/docs/new").want(200)))
 	l.Must(wantEqual("created keys", a.Metric(`berth_agent_created_keys_total{result="placed"}`), 1))
 
-	for flags, want := range map[string]int{"--role=client": 200, "--role=reader": 403, "--role=client --kinds=cart": 403} {
+	for flags, want := range map[string]int{"--role=client --kinds=": 200, "--role=reader --kinds=": 403, "--role=client --kinds=cart": 403} {
 		l.issue("caller", strings.Fields(flags)...)
 		trust, err := peertls.Open(peertls.Config{TLS: l.TLS})
 		l.Must(err)
 		resp, err := (&http.Client{Transport: trust.Transport()}).Get("https://" + peer + "/docs/a")
 		l.Must(err)
-		l.Must(errors.Join(resp.Body.Close(), wantEqual("status with "+flags, resp.StatusCode, want), os.Remove(l.TLS.Cert)))
+		l.Must(errors.Join(resp.Body.Close(), wantEqual("status with "+flags, resp.StatusCode, want)))
 	}
 }

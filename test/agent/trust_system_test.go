@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 )
@@ -59,8 +60,14 @@ func TestTrust_Callers(t *testing.T) {
 		t.Run(fmt.Sprint("strict=", strict), func(t *testing.T) {
 			t.Parallel()
 			l := newAgentLab(t)
-			for _, args := range []string{"client --role=client", "roleless", "granted", "revoked --role=client", "revoke revoked", "client --role=client --dir=foreign"} {
+			for _, args := range []string{"client --role=client", "revoked --role=client", "revoke revoked", "client --role=client --dir=foreign"} {
 				l.certs(strings.Fields(args)...)
+			}
+			ca, err := mtls.LoadAuthority(l.Path("certs"))
+			l.Must(err)
+			for _, name := range []string{"roleless", "granted"} {
+				_, err := ca.IssueProfile(name, time.Hour, mtls.Profile{})
+				l.Must(err)
 			}
 			var flags []string
 			if strict {

@@ -25,7 +25,7 @@ func issue(l *proctest.Lab, name string, flags ...string) lookupclient.TLSFiles 
 // reaches them directly.
 func startCluster(l *proctest.Lab) []*proctest.Server {
 	l.T.Helper()
-	l.TLS = issue(l, "client")
+	l.TLS = issue(l, "client", "--role", "admin")
 	servers := l.NewServers(3)
 	for _, s := range servers {
 		files := issue(l, s.Name, "--host", "127.0.0.1", "--host", balancerName)

@@ -1,6 +1,7 @@
 // The console of a server with TLS and roles.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -28,7 +29,10 @@ before(async () => {
   await box.berth("certs", "host", "--role", "member");
   await box.berth("certs", "reader", "--role", "reader");
   await box.berth("certs", "carts", "--role", "reader", "--kinds", "cart");
-  await box.berth("certs", "nobody");
+  // berth certs issues no certificate without a role.
+  const request = "req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=nobody -keyout nobody.key -out nobody.csr";
+  const signature = "x509 -req -in nobody.csr -CA ca.crt -CAkey ca.key -days 1 -out nobody.crt";
+  for (const args of [request, signature]) execFileSync("openssl", args.split(" "), { cwd: join(box.dir, "certs"), stdio: "pipe" });
 
   // berth dev has no TLS, but it finds free ports.
   const [{ args, grpc, http }] = await box.dev("--servers", "1", "--hosts", "0");

@@ -60,7 +60,7 @@ func (c *cluster) enableTLS(servers []*proctest.Server) {
 		c.mustRun("certs", s.Name, "--host", "127.0.0.1", "--host", advertisedHost)
 		s.Cmd.Args = append(s.Cmd.Args, tlsFlags(s.Name)...)
 	}
-	c.mustRun("certs", "alice")
+	c.mustRun("certs", "alice", "--role", "admin")
 	pair, err := tls.LoadX509KeyPair(c.Path("certs/alice.crt"), c.Path("certs/alice.key"))
 	c.Must(err)
 	c.tls = &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}

@@ -26,8 +26,9 @@ func Certs(a *cli.App) *cobra.Command {
 		return i.run(args[0], c.Flags().Changed)
 	})
 	c.Long = `Issue a certificate and its key, NAME.crt and NAME.key, signed by the certificate authority (CA) in
---dir. The first run also creates the CA: distribute ca.crt to all servers and clients, and keep
-ca.key secret. If you have your own CA, you do not need this command.
+--dir. The first run also creates the CA and its revocation list: distribute ca.crt to all servers
+and clients, and keep ca.key and ca.crl. ca.key is secret. If you have your own CA, you do not need
+this command.
 
 --role sets what the holder may do. Each role includes the ones before it:
 
@@ -40,17 +41,13 @@ ca.key secret. If you have your own CA, you do not need this command.
 
 The role backup is separate: it can only save snapshots.
 
---host implies the role server, for a server that is reached by those names and addresses. --kinds
-limits a certificate to those kinds. A certificate without a role has full access, unless the
-servers run with --require-roles.
+A new name needs --role or --host. --host implies the role server, for a server that is reached by
+those names and addresses. --kinds limits a certificate to those kinds.
 
 An existing certificate with the same name is replaced, and running processes reload it, so run the
 command again to renew a certificate before it expires. The new certificate keeps the hosts, the
 role and the kinds of the old one, unless a flag replaces them. --kinds '' removes the limit. The
-old certificate stays valid until it expires or you revoke it.
-
-A renewal widens access if --host makes the certificate a server's, or if NAME.crt is missing. A
-warning then has the commands that undo it.`
+old certificate stays valid until it expires or you revoke it.`
 	c.Example = `  berth certs s1 --host s1.berth
   berth certs shop --role member --kinds cart,order
   berth certs alice --role admin`
@@ -62,6 +59,7 @@ warning then has the commands that undo it.`
 	c.Flags().StringSliceVar(&i.kinds, "kinds", nil, "the only kinds that the holder may use (default: all)")
 	cli.SetSyntax(c.Flags(), cli.Words, "kinds")
 	// BERTH_KINDS is usually meant for berth host, and access must not depend on a stray variable.
+	cli.IgnoreEnvironment(c.Flags(), "host")
 	cli.IgnoreEnvironment(c.Flags(), "role")
 	cli.IgnoreEnvironment(c.Flags(), "kinds")
 	c.Flags().DurationVar(&i.valid, "valid", 365*24*time.Hour, "validity period of the certificate")
@@ -94,7 +92,7 @@ type certsResult struct {
 func (i *certsCmd) run(name string, given func(flag string) bool) error {
 	server := given("host")
 	// server and member names follow the same rules
-	if err := placement.MemberID(name).Validate(); err != nil || name == "ca" {
+	if err := placement.MemberID(name).Validate(); err != nil || strings.EqualFold(name, "ca") {
 		return cli.Usagef("invalid name %q: must be a valid server or member name other than \"ca\"", name)
 	}
 	if i.valid <= 0 {
@@ -112,6 +110,11 @@ func (i *certsCmd) run(name string, given func(flag string) bool) error {
 	if err != nil {
 		return err
 	}
+	// Before the CA is opened, so that a refused command creates none.
+	previous := mtls.FindPrevious(i.dir, name)
+	if p, err = completeProfile(name, p, previous, given("kinds")); err != nil {
+		return err
+	}
 	authority, made, err := mtls.OpenAuthority(i.dir)
 	if err != nil {
 		return err
@@ -120,16 +123,6 @@ func (i *certsCmd) run(name string, given func(flag string) bool) error {
 		return cli.Usagef("invalid --valid %v: the CA in %s expires in %v, and a certificate cannot outlive its CA",
 			i.valid, i.dir, left.Truncate(time.Hour))
 	}
-	if !server {
-		previous, err := authority.Profile(name)
-		if err != nil {
-			return err
-		}
-		if p, err = renewedProfile(name, p, previous, given("kinds")); err != nil {
-			return err
-		}
-	}
-	last, renewal := authority.LastProfile(name)
 	files, err := authority.IssueProfile(name, i.valid, p)
 	if err != nil {
 		return err
@@ -144,21 +137,13 @@ func (i *certsCmd) run(name string, given func(flag string) bool) error {
 		NotAfter:       time.Now().Add(i.valid).UTC().Format(time.RFC3339),
 		AuthorityIsNew: made,
 	}
-	if p.Role == role.None {
-		done.Role = ""
-		i.Note("this certificate has no role, so it has full access, or none if the servers run with --require-roles; pass --role")
-	} else if !i.Printer.Format.IsJSON() {
+	if !i.Printer.Format.IsJSON() {
 		// Not on standard output, which a script may use as the flags of another command.
 		i.Logf("issued %s with %s%s", files.Cert, accessText(p), hostsText(p))
 	}
-	if dropped := droppedHosts(last, p); len(dropped) > 0 {
+	if dropped := droppedHosts(previous.Profile, p); server && len(dropped) > 0 {
 		i.Advise(fmt.Sprintf("the new certificate lacks %s, which the previous one had; to keep a host, name it with --host too",
 			strings.Join(dropped, ", ")))
-	}
-	if renewal && widensUnasked(last, p, given) {
-		if err := i.warnOfWidening(name, files.Cert, last, p, given); err != nil {
-			return err
-		}
 	}
 	return i.Printer.Print(done, func(r *output.Rows) {
 		if made {
@@ -167,7 +152,7 @@ func (i *certsCmd) run(name string, given func(flag string) bool) error {
 		if !server && len(p.Hosts) > 0 {
 			r.Line("kept the hosts of the previous certificate: %s", strings.Join(p.Hosts, ", "))
 		}
-		if !server && !given("role") && p.Role != role.None && p.Role != role.Server {
+		if !given("role") && p.Role != role.Server {
 			r.Line("kept the role of the previous certificate: %s", p.Role)
 		}
 		if !given("kinds") && len(p.Kinds) > 0 {

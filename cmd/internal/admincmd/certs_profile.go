@@ -14,7 +14,7 @@ import (
 // certKindsMax keeps a certificate small, and the header that names its holder to the leader.
 const certKindsMax = 100
 
-// requestedProfile returns the profile that the flags describe.
+// requestedProfile returns the profile that the flags describe. Without --role, it has no role.
 func (i *certsCmd) requestedProfile(given func(flag string) bool) (p mtls.Profile, err error) {
 	p.Hosts, p.Kinds = i.hosts, slices.Compact(slices.Sorted(slices.Values(i.kinds)))
 	if given("role") {
@@ -22,11 +22,8 @@ func (i *certsCmd) requestedProfile(given func(flag string) bool) (p mtls.Profil
 			return p, cli.Usagef("invalid --role: %v", err)
 		}
 	}
-	if given("host") {
-		if given("role") && p.Role != role.Server {
-			return p, cli.Usagef("invalid --role %s: --host implies the role server", p.Role)
-		}
-		p.Role = role.Server
+	if given("host") && given("role") && p.Role != role.Server {
+		return p, cli.Usagef("invalid --role %s: --host implies the role server", p.Role)
 	}
 	if len(p.Kinds) > certKindsMax {
 		return p, cli.Usagef("invalid --kinds: %d kinds, at most %d are allowed", len(p.Kinds), certKindsMax)
@@ -36,30 +33,60 @@ func (i *certsCmd) requestedProfile(given func(flag string) bool) (p mtls.Profil
 			return p, cli.Usagef("invalid --kinds: %v", err)
 		}
 	}
-	return p, checkKindsApply(p)
+	return p, nil
 }
 
-// renewedProfile completes p, which has no hosts, from the certificate that it replaces, so that a
-// renewal never widens access by omission. previous is the zero value if there is none.
-func renewedProfile(name string, p, previous mtls.Profile, kindsGiven bool) (mtls.Profile, error) {
-	p.Hosts = previous.Hosts
+// completeProfile fills in what the flags have left out of p from the previous certificate of that
+// name. It refuses if the result would have access that was neither requested nor held before.
+func completeProfile(name string, p mtls.Profile, previous mtls.Previous, kindsGiven bool) (_ mtls.Profile, err error) {
+	if p.Role == role.None {
+		if p.Role, err = impliedRole(name, len(p.Hosts) > 0, previous); err != nil {
+			return p, err
+		}
+	}
 	if !kindsGiven {
 		p.Kinds = previous.Kinds
 	}
-	switch server := len(p.Hosts) > 0; {
-	case server && p.Role != role.None && p.Role != role.Server:
+	if p.Role == role.Server && len(p.Hosts) == 0 {
+		p.Hosts = previous.Hosts
+	}
+	switch {
+	case p.Role == role.Server && len(p.Hosts) == 0:
+		return p, cli.Usagef("invalid --role server: a server's certificate needs --host")
+	case p.Role != role.Server && wasServer(previous) && previous.InPlace:
+		// A server that runs on that file would load it, and lose its peers.
 		return p, cli.Usagef("invalid --role %s: %s.crt is a server's certificate; "+
 			"use another name, or delete that file first", p.Role, name)
-	case server:
-		p.Role = role.Server
-	case p.Role == role.Server:
-		return p, cli.Usagef("invalid --role server: a server's certificate needs --host")
-	case p.Role == role.None && previous.Role == role.Invalid:
-		return p, cli.Usagef("--role is required: %s.crt has an unknown role, or several", name)
-	case p.Role == role.None:
-		p.Role = previous.Role
 	}
 	return p, checkKindsApply(p)
+}
+
+// impliedRole returns the role of a certificate for which --role was not given.
+func impliedRole(name string, hostsGiven bool, previous mtls.Previous) (role.Role, error) {
+	roles := strings.Join(role.Names(), ", ")
+	switch {
+	case hostsGiven && previous.Found && !wasServer(previous):
+		return role.None, cli.Usagef("%s is not a server, and --host would give it full access: "+
+			"omit --host, or add --role server", name)
+	case hostsGiven:
+		return role.Server, nil
+	case !previous.Found:
+		return role.None, cli.Usagef("the new name %s needs --role, or --host for a server; the roles are %s", name, roles)
+	case previous.Revoked:
+		return role.None, cli.Usagef("the last certificate of %s is revoked: to give it access again, pass --role", name)
+	case wasServer(previous):
+		return role.Server, nil
+	case previous.Role == role.None:
+		return role.None, cli.Usagef("--role is required: the last certificate of %s has no role; the roles are %s", name, roles)
+	case previous.Role == role.Invalid:
+		return role.None, cli.Usagef("--role is required: the last certificate of %s has an unknown role, or several", name)
+	}
+	return previous.Role, nil
+}
+
+// wasServer reports whether the previous certificate is a server's. The oldest state no role.
+func wasServer(previous mtls.Previous) bool {
+	return previous.Role == role.Server || (previous.Role == role.None && len(previous.Hosts) > 0)
 }
 
 func checkKindsApply(p mtls.Profile) error {
@@ -68,6 +95,14 @@ func checkKindsApply(p mtls.Profile) error {
 			"choose another role, or pass --kinds ''", p.Role)
 	}
 	return nil
+}
+
+// accessText describes the role and the kinds of a certificate.
+func accessText(p mtls.Profile) string {
+	if len(p.Kinds) == 0 {
+		return "the role " + p.Role.String() + ", for all kinds"
+	}
+	return "the role " + p.Role.String() + ", for the kinds " + strings.Join(p.Kinds, ",")
 }
 
 // hostsText continues the description of a server's certificate. It is empty for any other.

@@ -222,7 +222,8 @@ func testLifecycle(t *testing.T) {
 	r := install(t)
 	founders := r.settle(3)
 	r.wantHistory(0, "berth-0", "berth-1", "berth-2")
-	must(t, r.berth("certs", "no-role"))
+	must(t, r.shell(`openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=no-role -keyout certs/no-role.key |
+		openssl x509 -req -CA certs/ca.crt -CAkey certs/ca.key -days 1 -out certs/no-role.crt`))
 	_, err := output(r.client("no-role", "status"))
 	wantText(t, fmt.Sprint(err), "PERMISSION_DENIED")
 	wantText(t, must(t, r.exec(t, "berth-0", "server", "list")), founders...)
