@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"net"
 	"sync/atomic"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/raftnode/internal/api/access"
 )
 
@@ -68,9 +70,27 @@ func newSecurity(c *Config, advertised *addresses) *security {
 	if c.AuditLogger != nil {
 		audit = safeLogger{c.AuditLogger}
 	}
-	roles := role.Policy{Grants: grants, Required: c.RequireRoles}
+	roles := role.Policy{Grants: grants, Required: c.requiresRoles()}
 	guard := access.NewGuard(access.Config{Roles: roles, Logger: audit, LogInterval: logInterval})
 	return &security{config: c, advertised: advertised, roles: roles, guard: guard}
+}
+
+// requiresRoles reports whether a caller needs a role. Without TLS, no caller can have one.
+func (c *Config) requiresRoles() bool { return c.TLS != TLSFiles{} && !c.RolesOptional }
+
+// checkOwnRole returns a [FieldError] if the server's own certificate lacks a role that it would demand
+// of its peers. Such a server could never become ready. The TLS files must be open.
+func (sec *security) checkOwnRole() error {
+	if !sec.roles.Required {
+		return nil
+	}
+	own := sec.guard.Identify(sec.keys.Leaf())
+	if own.Role != role.None {
+		return nil
+	}
+	rule := fmt.Sprintf("the certificate of %q has no role: issue it with berth certs --host, "+
+		"or give every server --grant %s, or pass --require-roles=false", own.ID, safetext.Shell("server="+own.ID))
+	return &FieldError{Field: "TLS.Cert", Value: sec.config.TLS.Cert, Rule: rule}
 }
 
 // accessFieldErrors returns a [FieldError] for each invalid setting of access control.
@@ -79,6 +99,9 @@ func (c *Config) accessFieldErrors() (errs []error) {
 	secure := c.TLS != TLSFiles{}
 	if c.RequireRoles && !secure {
 		errs = append(errs, &FieldError{Field: "RequireRoles", Value: "true", Rule: needsTLS})
+	}
+	if c.RequireRoles && c.RolesOptional {
+		errs = append(errs, &FieldError{Field: "RequireRoles", Value: "true", Rule: "contradicts RolesOptional"})
 	}
 	for _, text := range c.Grants {
 		if _, err := role.ParseGrant(text); err != nil {
@@ -92,8 +115,8 @@ func (c *Config) accessFieldErrors() (errs []error) {
 
 // warnAboutRoles logs a warning if the settings leave the cluster open.
 func (sec *security) warnAboutRoles() {
-	if sec.keys != nil && !sec.config.RequireRoles {
+	if sec.keys != nil && sec.config.RolesOptional {
 		sec.config.Logger.Warn("a certificate without a role has full access; " +
-			"give every certificate a role, then start the servers with --require-roles")
+			"give every certificate a role, then remove --require-roles=false")
 	}
 }

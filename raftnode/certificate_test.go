@@ -23,7 +23,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// withUsages replaces the extended key usages of a certificate from [nodetest.NewIssuer].
+// withUsages replaces the extended key usages of a certificate from an [mtls.Authority].
 func withUsages(t *testing.T, f mtls.Files, usages ...x509.ExtKeyUsage) mtls.Files {
 	t.Helper()
 	own, err := tls.LoadX509KeyPair(f.Cert, f.Key)
@@ -45,18 +45,22 @@ func withUsages(t *testing.T, f mtls.Files, usages ...x509.ExtKeyUsage) mtls.Fil
 	return f
 }
 
-// Servers without an extended key usage form a cluster. A holder of such a certificate for another
-// host cannot join it, unless it has the role server.
+// If roles are optional, servers without an extended key usage form a cluster. A holder of such a
+// certificate for another host cannot join it, unless it has the role server.
 func TestTLS_NoExtendedKeyUsage(t *testing.T) {
-	var issue func(string, ...string) mtls.Files
+	var ca *mtls.Authority
 	var log nodetest.Log
 	nodetest.WithCluster(t, 2, func(c *raftnode.Config) {
 		c.Expect, c.Join = 2, c.Join[:2]
-		if issue == nil {
-			issue = nodetest.NewIssuer(t, time.Hour)
+		if ca == nil {
+			var err error
+			if ca, _, err = mtls.OpenAuthority(t.TempDir()); err != nil {
+				t.Fatal(err)
+			}
 		}
-		c.TLS, c.Logger = withUsages(t, issue(c.Name, c.Name)), hclog.New(&hclog.LoggerOptions{Output: &log})
-		c.Grants = []string{"server=s3"}
+		files := nodetest.Must(ca.IssueProfile(c.Name, time.Hour, mtls.Profile{Hosts: []string{c.Name}}))
+		c.TLS, c.Logger = withUsages(t, files), hclog.New(&hclog.LoggerOptions{Output: &log})
+		c.RolesOptional, c.Grants = true, []string{"server=s3"}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		leader := c.Leader(nil)
 		shop := c.Add("shop")

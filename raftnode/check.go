@@ -49,6 +49,9 @@ func (c Config) Check() error {
 	if err := n.openKeys(); err != nil {
 		return errors.Join(append(errs, tlsFieldErrors(err)...)...)
 	}
+	if err := n.checkOwnRole(); err != nil {
+		return errors.Join(append(errs, err)...)
+	}
 	if n.keys != nil {
 		s := n.certificateStatus()
 		if s.Invalid != nil {

@@ -135,8 +135,10 @@ type Config struct {
 	// matches a common name, a DNS name or a URI, and * matches any text. If several match, the
 	// highest role applies. Use the same value on all servers. It requires TLS.
 	Grants []string
-	// RequireRoles refuses certificates that neither state a role nor are granted one. Otherwise
-	// they have full access. It requires TLS.
+	// RolesOptional gives full access to certificates that neither state a role nor are granted one.
+	// By default they have no access, and the server does not start if its own is one of them.
+	RolesOptional bool
+	// RequireRoles states the default. It makes the Config invalid without TLS, or with RolesOptional.
 	RequireRoles bool
 	// Insecure allows the server to listen on non-loopback addresses without TLS.
 	Insecure bool

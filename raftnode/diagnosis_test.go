@@ -47,7 +47,7 @@ func TestWarnings_ServerLeftBehind(t *testing.T) {
 		useCRL(c)
 		if c.Name == "s2" {
 			c.CRLFile, c.TLS.CA = copyOf(c.CRLFile), copyOf(c.TLS.CA, otherCA)
-			c.RequireRoles, c.Grants = false, []string{"admin=alice"}
+			c.RolesOptional, c.Grants = true, []string{"admin=alice"}
 			c.PlacementsMax = 100
 		}
 	}, func(t *testing.T, c *nodetest.RoleCluster) {

@@ -169,7 +169,7 @@ func TestTLS_NotReadyWithWrongHost(t *testing.T) {
 func TestRolesRaftPort(t *testing.T) {
 	for _, require := range []bool{false, true} {
 		nodetest.WithRoles(t, 1, func(c *raftnode.Config) {
-			c.RequireRoles, c.Grants = require, []string{"server=*.berth", "client=*.shop", "reader=*.berth"}
+			c.RolesOptional, c.Grants = !require, []string{"server=*.berth", "client=*.shop", "reader=*.berth"}
 		}, func(t *testing.T, c *nodetest.RoleCluster) {
 			for _, tt := range []struct {
 				host  string
@@ -196,5 +196,35 @@ func TestRolesRaftPort(t *testing.T) {
 				t.Errorf("require roles %t: warned %t, want a warning only if roles are optional", require, warned)
 			}
 		})
+	}
+}
+
+func TestRoles_OwnCertificate(t *testing.T) {
+	ca, _, err := mtls.OpenAuthority(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := raftnode.Config{
+		Name: "s1", DataDir: t.TempDir(), RaftAddress: "127.0.0.1:0", GRPCAddress: "127.0.0.1:0", HTTPAddress: "127.0.0.1:0",
+		TLS: nodetest.Must(ca.IssueProfile("s1", time.Hour, mtls.Profile{Hosts: []string{"127.0.0.1"}})),
+	}
+	node, openErr := raftnode.Open(c)
+	if openErr == nil {
+		_ = node.Close(t.Context())
+	}
+	for _, err := range []error{openErr, c.Check()} {
+		if err == nil || strings.Contains(err.Error(), "\n") || !strings.Contains(err.Error(), "--grant server=s1") {
+			t.Errorf("got %v, want one message with the grant that the server lacks", err)
+		}
+	}
+	granted, optional, contradictory := c, c, c
+	granted.Grants = []string{"server=s1"}
+	optional.RolesOptional = true
+	if err := errors.Join(granted.Check(), optional.Check()); err != nil {
+		t.Error(err)
+	}
+	contradictory.RolesOptional, contradictory.RequireRoles = true, true
+	if contradictory.Validate() == nil {
+		t.Error("RequireRoles is valid with RolesOptional")
 	}
 }

@@ -42,7 +42,7 @@ func startDeployment(t *testing.T) *deployment {
 	d.Must(err)
 	t.Cleanup(func() { _ = os.RemoveAll(runDir) })
 	variables := []string{
-		"BERTH_SERVER=" + d.Servers[0], "BERTH_REQUIRE_ROLES=true",
+		"BERTH_SERVER=" + d.Servers[0],
 		"BERTH_TLS_CERT=certs/wallet.crt", "BERTH_TLS_KEY=certs/wallet.key", "BERTH_TLS_CA=certs/ca.crt", "BERTH_TLS_CRL=certs/ca.crl",
 		"DATABASE_URL=" + d.database, "WALLET_SECRET=" + secret, "RUN_DIR=" + runDir,
 	}
@@ -74,7 +74,7 @@ func (d *deployment) startCluster() {
 		}
 	}
 	d.TLS = lookupclient.TLSFiles{Cert: d.Path("certs/admin.crt"), Key: d.Path("certs/admin.key"), CA: d.Path("certs/ca.crt")}
-	d.StartServers(1, "--tls-cert=certs/s1.crt", "--tls-key=certs/s1.key", "--tls-ca=certs/ca.crt", "--require-roles", "--member-ttl=30s")
+	d.StartServers(1, "--tls-cert=certs/s1.crt", "--tls-key=certs/s1.key", "--tls-ca=certs/ca.crt", "--member-ttl=30s")
 }
 
 // startHAProxy runs the example's configuration, with the manual's retries and the addresses of the test.

@@ -41,6 +41,9 @@ func (k *Keys) AdmitServers(rule func(*x509.Certificate) error) {
 	}
 }
 
+// Leaf returns the certificate in use. k must not be nil.
+func (k *Keys) Leaf() *x509.Certificate { return k.current().chain[0] }
+
 // Status describes a server's own credentials.
 type Status struct {
 	// Version changes whenever one of the files does.

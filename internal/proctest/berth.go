@@ -11,6 +11,7 @@ import (
 
 	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -98,7 +99,7 @@ func (l *Lab) IssueForAll() []string {
 	l.T.Helper()
 	ca, _, err := mtls.OpenAuthority(l.Path("certs"))
 	l.Must(err)
-	l.TLS, err = ca.Issue("all", 24*time.Hour, "127.0.0.1")
+	l.TLS, err = ca.IssueProfile("all", 24*time.Hour, mtls.Profile{Role: role.Server, Hosts: []string{"127.0.0.1"}})
 	l.Must(err)
 	return []string{"--tls-cert", l.TLS.Cert, "--tls-key", l.TLS.Key, "--tls-ca", l.TLS.CA}
 }

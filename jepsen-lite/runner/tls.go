@@ -39,8 +39,7 @@ func (c certificates) serverArgs(name string, hosts []string) ([]string, error) 
 	if c.authority == nil {
 		return []string{"--insecure"}, nil
 	}
-	args, err := c.args(name, mtls.Profile{Hosts: hosts, Role: role.Server})
-	return append(args, "--require-roles"), err
+	return c.args(name, mtls.Profile{Hosts: hosts, Role: role.Server})
 }
 
 // args issues a certificate, and returns the flags that make a process use it.

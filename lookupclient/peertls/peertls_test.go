@@ -2,6 +2,7 @@ package peertls
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -52,7 +53,7 @@ func TestTrust_RolesAndKinds(t *testing.T) {
 	}
 	for _, required := range []bool{false, true} {
 		own := must(ca.IssueProfile("owner", time.Hour, mtls.Profile{Role: role.Member}))
-		web, rpc := serve(t, must(Open(Config{TLS: own, RequireRoles: required, Grants: []string{"client=granted", "reader=demoted"}})))
+		web, rpc := serve(t, must(Open(Config{TLS: own, RolesOptional: !required, Grants: []string{"client=granted", "reader=demoted"}})))
 		for name, tt := range map[string]struct {
 			role  role.Role
 			kinds []string
@@ -76,7 +77,7 @@ func TestTrust_RolesAndKinds(t *testing.T) {
 				wantStatus, wantCode = http.StatusOK, codes.OK
 			}
 			files := must(ca.IssueProfile(name, time.Hour, mtls.Profile{Role: tt.role, Kinds: tt.kinds}))
-			trust := must(Open(Config{TLS: files}))
+			trust := must(Open(Config{TLS: files, RolesOptional: true}))
 			resp := must((&http.Client{Transport: trust.Transport()}).Get("https://" + web))
 			_ = resp.Body.Close()
 			conn := must(grpc.NewClient(rpc, grpc.WithContextDialer(trust.Dial), grpc.WithTransportCredentials(insecure.NewCredentials())))
@@ -109,5 +110,22 @@ func TestTrust_NoSilentPlaintext(t *testing.T) {
 		if _, err := Open(c); err == nil {
 			t.Errorf("Open(%+v) succeeds, want an error", c)
 		}
+	}
+}
+
+func TestOpen_OwnCertificateNeedsRole(t *testing.T) {
+	ca, _, err := mtls.OpenAuthority(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := must(ca.IssueProfile("shop", time.Hour, mtls.Profile{}))
+	if _, err := Open(Config{TLS: files}); !errors.Is(err, ErrNoRole) {
+		t.Errorf("got %v, want ErrNoRole", err)
+	}
+	if _, err := Open(Config{TLS: files, Grants: []string{"member=shop"}}); err != nil {
+		t.Errorf("with a grant: %v", err)
+	}
+	if _, err := Open(Config{TLS: files, RequireRoles: true, RolesOptional: true}); err == nil {
+		t.Error("RequireRoles is valid with RolesOptional")
 	}
 }

@@ -129,7 +129,7 @@ func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) 
 		if err != nil {
 			return nil, fmt.Errorf("invalid BERTH_REQUIRE_ROLES %.80q: must be true or false", text)
 		}
-		config.RequireRoles = required
+		config.RequireRoles, config.RolesOptional = required, !required
 	}
 	for grant := range strings.SplitSeq(os.Getenv("BERTH_GRANT"), ",") {
 		if grant = strings.TrimSpace(grant); grant != "" {
@@ -141,6 +141,10 @@ func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) 
 		return nil, errors.New("BERTH_REQUIRE_ROLES and BERTH_GRANT need TLS: set BERTH_TLS_CERT, BERTH_TLS_KEY and BERTH_TLS_CA")
 	}
 	trust, err := peertls.Open(config)
+	if errors.Is(err, peertls.ErrNoRole) {
+		return nil, fmt.Errorf("%w: issue it with berth certs --role member, "+
+			"or set BERTH_GRANT to the servers' --grant, or set BERTH_REQUIRE_ROLES=false", err)
+	}
 	if err != nil { // the client has loaded the same files
 		return nil, fmt.Errorf("BERTH_GRANT: %w", err)
 	}

@@ -264,7 +264,7 @@ func TestAgent_ConnectionLimit(t *testing.T) {
 func TestAgent_TLS(t *testing.T) {
 	t.Parallel()
 	l := newAgentLab(t)
-	l.StartServers(1, append(l.issue("s1", "--host=127.0.0.1"), "--require-roles")...)
+	l.StartServers(1, l.issue("s1", "--host=127.0.0.1")...)
 	const create = "--create=doc=POST /docs/new json:PID={key}"
 	peer := l.Address()
 	a := l.StartAgents(1, docService, slices.Concat(l.issue("docs", "--role=member", "--kinds=doc"), []string{docRoute, create, "--peer-listen", peer})...)[0]

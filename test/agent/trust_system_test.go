@@ -69,9 +69,9 @@ func TestTrust_Callers(t *testing.T) {
 				_, err := ca.IssueProfile(name, time.Hour, mtls.Profile{})
 				l.Must(err)
 			}
-			var flags []string
+			flags := []string{"--require-roles=false"}
 			if strict {
-				flags = []string{"--require-roles", "--grant=client=granted", "--tls-crl=certs/ca.crl"}
+				flags = []string{"--grant=client=granted", "--tls-crl=certs/ca.crl"}
 			}
 			server := l.StartServers(1, slices.Concat(l.issue("s1", "--host=127.0.0.1"), flags)...)[0]
 			peer := l.Address()

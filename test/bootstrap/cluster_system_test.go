@@ -38,7 +38,7 @@ func newCluster(t *testing.T) *cluster {
 		c.issue(name, "--host", "localhost")
 		c.servers = append(c.servers, &server{correct: flags{
 			"name": name, "data-dir": name, "raft-addr": c.Address(), "grpc-addr": c.Address(), "http-addr": c.Address(),
-			"advertise": "localhost", "expect": "3", "require-roles": "true",
+			"advertise": "localhost", "expect": "3",
 			"tls-cert": "certs/" + name + ".crt", "tls-key": "certs/" + name + ".key", "tls-ca": "certs/ca.crt",
 		}})
 	}

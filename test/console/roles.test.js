@@ -39,7 +39,7 @@ before(async () => {
   await box.berth("dev", "stop", "--data-dir", "dev");
   server = grpc;
   origin = `https://${http}`;
-  box.start(...args.slice(1), ...tls("s1"), "--require-roles");
+  box.start(...args.slice(1), ...tls("s1"));
   box.start("host", "--server", grpc, "--name", "shop", "--kinds", "cart,secret", ...tls("host"));
   for (const id of ["secret/1", "cart/1"]) await until(() => box.berth("place", id, "--server", grpc, ...tls("host")));
 });

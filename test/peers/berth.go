@@ -16,6 +16,7 @@ import (
 
 	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -105,7 +106,7 @@ func (b *berth) startAll(ctx context.Context, members int, member memberCommand)
 func (b *berth) issueCertificate() error {
 	ca, _, err := mtls.OpenAuthority(filepath.Join(b.dir, "certs"))
 	if err == nil {
-		b.tls, err = ca.Issue("all", 24*time.Hour, "127.0.0.1")
+		b.tls, err = ca.IssueProfile("all", 24*time.Hour, mtls.Profile{Role: role.Server, Hosts: []string{"127.0.0.1"}})
 	}
 	return err
 }

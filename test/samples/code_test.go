@@ -220,7 +220,7 @@ func ReportLoad(config *lookupclient.MemberConfig, requestsPerSecond *expvar.Flo
 
 // ServeTLS is in docs/security.md.
 func ServeTLS(files lookupclient.TLSFiles, listener net.Listener, identityOf httproute.IdentityFunc, serveCart httproute.HandlerFunc) error {
-	trust, err := peertls.Open(peertls.Config{TLS: files, CRLFile: "ca.crl", RequireRoles: true})
+	trust, err := peertls.Open(peertls.Config{TLS: files, CRLFile: "ca.crl"})
 	if err != nil {
 		return err
 	}

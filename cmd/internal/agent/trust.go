@@ -2,6 +2,8 @@ package agent
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -21,7 +23,14 @@ const trustInterval = time.Minute
 
 // OpenTrust loads the files that secure the connections between agents. It returns nil without TLS.
 func (c *Config) OpenTrust(log *slog.Logger) (*peertls.Trust, error) {
-	return peertls.Open(peertls.Config{TLS: c.TLS, CRLFile: c.CRLFile, Grants: c.Grants, RequireRoles: c.RequireRoles, Logger: log})
+	trust, err := peertls.Open(peertls.Config{
+		TLS: c.TLS, CRLFile: c.CRLFile, Grants: c.Grants, RequireRoles: c.RequireRoles, RolesOptional: c.RolesOptional, Logger: log,
+	})
+	if errors.Is(err, peertls.ErrNoRole) {
+		return nil, fmt.Errorf("%w: issue it with berth certs --role member (client for a gateway), "+
+			"or pass the servers' --grant, or pass --require-roles=false", err)
+	}
+	return trust, err
 }
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
@@ -81,10 +90,10 @@ func (c *Config) weakerFlags(revoked string, server map[string]string) (flags []
 	if len(server) == 0 { // up to 0.4.0
 		return nil
 	}
-	if server["require-roles"] == "true" && !c.RequireRoles {
+	if server["require-roles"] == "true" && c.RolesOptional {
 		flags = append(flags, "--require-roles")
 	}
-	agentNeedsStatedRole := c.RequireRoles && len(c.Grants) == 0
+	agentNeedsStatedRole := !c.RolesOptional && len(c.Grants) == 0
 	serverAdmitsAll := server["require-roles"] == "false" && server["grant"] == role.SummarizeGrants(nil)
 	if server["grant"] != role.SummarizeGrants(c.Grants) && !agentNeedsStatedRole && !serverAdmitsAll {
 		flags = append(flags, "--grant")

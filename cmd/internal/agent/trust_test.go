@@ -29,7 +29,7 @@ func TestTrustMetrics(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		files, issueErr := ca.IssueProfile("a1", time.Hour, mtls.Profile{})
+		files, issueErr := ca.IssueProfile("a1", time.Hour, mtls.Profile{Role: role.Member})
 		_, revokeErr := ca.Revoke()
 		config := Config{TLS: files, CRLFile: filepath.Join(dir, mtls.AuthorityCRL)}
 		old, readErr := os.ReadFile(config.CRLFile)
@@ -60,7 +60,7 @@ func TestTrust_WeakerFlags(t *testing.T) {
 	server := func(required, crl string, grants ...string) map[string]string {
 		return map[string]string{"require-roles": required, "tls-crl": crl, "grant": role.SummarizeGrants(grants)}
 	}
-	granting := Config{RequireRoles: true, Grants: []string{"client=a", "member=b"}}
+	granting := Config{Grants: []string{"client=a", "member=b"}}
 	for name, tt := range map[string]struct {
 		agent   Config
 		revoked string
@@ -69,11 +69,12 @@ func TestTrust_WeakerFlags(t *testing.T) {
 	}{
 		"equal":               {granting, one, server("true", one, "member=b", "client=a"), ""},
 		"older server":        {Config{}, "none", nil, ""},
-		"no flags":            {Config{}, "none", server("true", empty), "--require-roles --tls-crl"},
+		"no flags":            {Config{}, "none", server("true", empty), "--tls-crl"},
+		"optional roles":      {Config{RolesOptional: true}, "none", server("true", empty), "--require-roles --tls-crl"},
 		"other list":          {Config{}, other, server("false", one), "--tls-crl"},
 		"more grants":         {granting, one, server("true", one, "client=a"), "--grant"},
-		"lacks a demotion":    {Config{}, one, server("false", one, "reader=a"), "--grant"},
-		"stricter, no grants": {Config{RequireRoles: true}, one, server("true", empty, "admin=a"), ""},
+		"lacks a demotion":    {Config{RolesOptional: true}, one, server("false", one, "reader=a"), "--grant"},
+		"stricter, no grants": {Config{}, one, server("true", empty, "admin=a"), ""},
 		"lax server":          {granting, one, server("false", "none"), ""},
 	} {
 		if got := strings.Join(tt.agent.weakerFlags(tt.revoked, tt.server), " "); got != tt.want {
@@ -98,7 +99,7 @@ func (s scriptedServer) ServerStatus(context.Context, *apiv1.ServerStatusRequest
 func TestTrust_Comparison(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		a := &Agent{report: newReporter(slog.New(slog.NewTextHandler(&log, nil)))}
+		a := &Agent{config: Config{RolesOptional: true}, report: newReporter(slog.New(slog.NewTextHandler(&log, nil)))}
 		a.report.addTrustMetrics(nil)
 		server := scriptedServer{required: make(chan string)}
 		go a.compareTrust(t.Context(), server, nil)

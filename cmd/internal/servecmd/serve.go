@@ -58,9 +58,9 @@ signed by a CA in --tls-ca. The Raft port accepts only server certificates. The 
 /livez and /readyz without a client certificate. The files are reloaded when they change. So is
 --tls-crl: the server rejects the certificates in it, and closes their connections.
 
-A certificate's role limits what it may do: see berth certs --help. For certificates from another CA,
---grant matches the common name, a DNS name or a URI, and * matches any text. If several grants
-match, the highest role applies. Use the same --grant and --require-roles on all servers.
+A certificate's role limits what it may do, and one without a role has no access: see berth certs
+--help. For certificates from another CA, --grant matches the common name, a DNS name or a URI, and *
+matches any text. If several grants match, the highest role applies. Use the same on all servers.
 
 On SIGTERM or SIGINT, or if its terminal is closed, the server transfers leadership and shuts down
 gracefully. On SIGHUP it reloads the TLS files, and log-level from the file in --config.
@@ -74,8 +74,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
   berth serve --name s1 --data-dir /var/lib/berth --raft-addr s1.berth:7421 \
       --grpc-addr s1.berth:7420 --http-addr s1.berth:7422 \
       --join s1.berth:7421,s2.berth:7421,s3.berth:7421 --expect 3 \
-      --tls-cert certs/s1.crt --tls-key certs/s1.key --tls-ca certs/ca.crt \
-      --require-roles`
+      --tls-cert certs/s1.crt --tls-key certs/s1.key --tls-ca certs/ca.crt`
 	f := c.Flags()
 	cli.AddConfigFlag(f)
 	f.BoolVar(&s.check, "check", false, "validate the settings and the TLS files, and exit without starting")
@@ -121,7 +120,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 		"on or off; if off, every lookup goes to the leader; use off if pausing a machine can stop its clock")
 	cli.SetEnum(f, "read-leases", "on", "off")
 	cli.AddTLSFlags(f, &s.config.TLS)
-	addTrustFlags(f, &s.config.CRLFile, &s.config.RequireRoles, &s.config.Grants)
+	addTrustFlags(f, &s.config.CRLFile, requireRolesValue{&s.config.RequireRoles, &s.config.RolesOptional}, &s.config.Grants)
 	f.BoolVar(&s.config.Insecure, "insecure", false, "allow listening on non-loopback addresses without TLS")
 	f.BoolVar(&s.pprof, "pprof", false, "serve Go's profiler at /debug/pprof/ on the HTTP port; with TLS, it needs the role admin")
 	addOTLPFlag(f, &s.otlp)
@@ -145,9 +144,9 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 }
 
 // addTrustFlags adds the flags that decide which certificates of the trusted CAs a port accepts.
-func addTrustFlags(f *pflag.FlagSet, crl *string, requireRoles *bool, grants *[]string) {
+func addTrustFlags(f *pflag.FlagSet, crl *string, requireRoles requireRolesValue, grants *[]string) {
 	f.StringVar(crl, "tls-crl", "", "file with certificate revocation lists; see berth certs revoke")
-	f.BoolVar(requireRoles, "require-roles", false, "refuse certificates that have no role; otherwise they have full access")
+	f.VarPF(requireRoles, "require-roles", "", "refuse certificates that have no role; if false, they have full access").NoOptDefVal = "true"
 	f.StringSliceVar(grants, "grant", nil, "ROLE=PATTERN: give a role to matching certificates that state none; repeatable")
 }
 

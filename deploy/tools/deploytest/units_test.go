@@ -67,7 +67,7 @@ func TestInstall_Units(t *testing.T) {
 	m.breakSettings()
 
 	t.Log("an agent warns of weaker roles")
-	m.run("sed -i /require-roles/d /etc/berth/agent-tickets.yaml; systemctl restart " + agentUnit)
+	m.run("echo 'require-roles: false' >>/etc/berth/agent-tickets.yaml; systemctl restart " + agentUnit)
 	m.awaitLog("that the servers reject.*--require-roles")
 
 	t.Log("a purge stops and disables the units, and keeps the data")

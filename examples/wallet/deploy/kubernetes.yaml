@@ -48,7 +48,6 @@ data:
   BERTH_TLS_KEY: /tls/tls.key
   BERTH_TLS_CA: /trust/ca.crt
   BERTH_TLS_CRL: /trust/ca.crl
-  BERTH_REQUIRE_ROLES: "true"
 ---
 apiVersion: v1
 kind: Service

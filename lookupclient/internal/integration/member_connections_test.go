@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
@@ -526,7 +527,11 @@ func (w *tlsWorld) check(err error) {
 
 func (w *tlsWorld) issue(name string, valid time.Duration, hosts ...string) mtls.Files {
 	w.t.Helper()
-	files, err := w.ca.Issue(name, valid, hosts...)
+	profile := mtls.Profile{Role: role.Admin}
+	if len(hosts) > 0 {
+		profile = mtls.Profile{Role: role.Server, Hosts: hosts}
+	}
+	files, err := w.ca.IssueProfile(name, valid, profile)
 	w.check(err)
 	return files
 }

@@ -43,7 +43,7 @@ func withOwners(t *testing.T, levels map[string]uint32, f func(t *testing.T, c *
 			c.ca, _, err = mtls.OpenAuthority(dir)
 			c.check(err)
 		}
-		config.TLS = c.issue(config.Name, mtls.Profile{Hosts: []string{config.Name}})
+		config.TLS = c.issue(config.Name, mtls.Profile{Hosts: []string{config.Name}, Role: role.Server})
 		config.Insecure, config.Seams.FeatureLevel = false, levels[config.Name]
 	}, func(t *testing.T, cluster *raftnodetest.Cluster) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
@@ -60,8 +60,8 @@ func withOwners(t *testing.T, levels map[string]uint32, f func(t *testing.T, c *
 	})
 }
 
-// ownerRoles holds the roles of the callers that have one.
-var ownerRoles = map[string]role.Role{"ann": role.Member, "bob": role.Member, "ops": role.Operator}
+// ownerRoles holds the roles of the callers.
+var ownerRoles = map[string]role.Role{"ann": role.Member, "bob": role.Member, "ops": role.Operator, "admin": role.Admin}
 
 func (c *ownerCluster) issue(name string, p mtls.Profile) mtls.Files {
 	files, err := c.ca.IssueProfile(name, time.Hour, p)

@@ -130,7 +130,7 @@ func WithRolesForming(t *testing.T, servers int, change func(*raftnode.Config), 
 		if r.Authority, _, err = mtls.OpenAuthority(dir); err != nil {
 			panic(err)
 		}
-		c.TLS, c.RequireRoles = r.Issue(c.Name, mtls.Profile{Hosts: []string{c.Name}, Role: role.Server}), true
+		c.TLS = r.Issue(c.Name, mtls.Profile{Hosts: []string{c.Name}, Role: role.Server})
 		c.Logger = hclog.New(&hclog.LoggerOptions{Name: c.Name, Output: r})
 		if change != nil {
 			change(c)

@@ -5,18 +5,24 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// NewIssuer returns a function that issues certificates with the given validity.
+// NewIssuer returns a function that issues certificates with the given validity. One with hosts has the
+// role server, and any other the role admin.
 func NewIssuer(t *testing.T, valid time.Duration) func(name string, hosts ...string) mtls.Files {
 	a, _, err := mtls.OpenAuthority(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return func(name string, hosts ...string) mtls.Files {
-		f, err := a.Issue(name, valid, hosts...)
+		profile := mtls.Profile{Role: role.Admin}
+		if len(hosts) > 0 {
+			profile = mtls.Profile{Role: role.Server, Hosts: hosts}
+		}
+		f, err := a.IssueProfile(name, valid, profile)
 		if err != nil {
 			t.Fatal(err)
 		}

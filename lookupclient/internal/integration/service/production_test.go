@@ -93,7 +93,7 @@ func issuer(t *testing.T) func(name string, profile mtls.Profile) lookupclient.T
 }
 
 func trustOf(t *testing.T, files lookupclient.TLSFiles) *peertls.Trust {
-	trust, err := peertls.Open(peertls.Config{TLS: files})
+	trust, err := peertls.Open(peertls.Config{TLS: files, RolesOptional: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -235,14 +235,14 @@ func TestEnvironment(t *testing.T) {
 	member := issue("shop", mtls.Profile{Role: role.Member})
 	lab := proctest.New(t)
 	lab.TLS = member
-	lab.StartServers(1, "--tls-cert", server.Cert, "--tls-key", server.Key, "--tls-ca", server.CA, "--member-ttl", "1m")
+	lab.StartServers(1, "--tls-cert", server.Cert, "--tls-key", server.Key, "--tls-ca", server.CA, "--member-ttl", "1m",
+		"--grant", "member=granted-shop")
 	t.Setenv("BERTH_SERVER", lab.Servers[0])
 	t.Setenv("BERTH_TLS_CERT", member.Cert)
 	t.Setenv("BERTH_TLS_KEY", member.Key)
 	t.Setenv("BERTH_TLS_CA", member.CA)
 
 	t.Run("the files secure the client and the peer port", func(t *testing.T) {
-		t.Setenv("BERTH_REQUIRE_ROLES", "true")
 		t.Setenv("BERTH_GRANT", "reader=other, client=granted")
 		s := newShop("first")
 		ctx, cancel := context.WithCancel(t.Context())
@@ -258,6 +258,21 @@ func TestEnvironment(t *testing.T) {
 		if err := <-result; err != nil {
 			t.Error(err)
 		}
+	})
+	t.Run("its own certificate needs a role, unless roles are optional", func(t *testing.T) {
+		own := issue("granted-shop", mtls.Profile{})
+		t.Setenv("BERTH_TLS_CERT", own.Cert)
+		t.Setenv("BERTH_TLS_KEY", own.Key)
+		want(t, fmt.Sprint(<-run(t.Context(), t, newShop("first"))), "has no role: issue it with berth certs --role member")
+
+		t.Setenv("BERTH_REQUIRE_ROLES", "false")
+		s := newShop("first")
+		ctx, cancel := context.WithCancel(t.Context())
+		result := run(ctx, t, s)
+		awaitReadiness(t, s, "200")
+		want(t, get(trustOf(t, own).Transport(), "https://"+s.PeerListen+"/carts/1/refund"), "200 first refunds")
+		cancel()
+		lab.Must(<-result)
 	})
 	t.Run("the revocation list also applies to files that the program sets", func(t *testing.T) {
 		retired := issue("retired", mtls.Profile{Role: role.Member})
