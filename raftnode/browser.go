@@ -1,17 +1,12 @@
 package raftnode
 
-import (
-	"net"
-
-	"github.com/berth/berth/raftnode/internal/httpapi"
-)
+import "github.com/berth/berth/raftnode/internal/httpapi"
 
 // httpHosts returns the hosts that the HTTP port serves, or nil for all. With TLS, a browser
-// rejects a rebound name itself. A non-loopback port has names that the server cannot know.
+// rejects a rebound name itself.
 func (n *Node) httpHosts() []string {
 	c := &n.config
-	host, _, _ := net.SplitHostPort(c.HTTPAddress)
-	if len(c.AllowedHosts) == 0 && (n.keys != nil || !isLoopback(host)) {
+	if len(c.AllowedHosts) == 0 && n.keys != nil {
 		return nil
 	}
 	return append([]string{n.httpAddress}, c.AllowedHosts...)

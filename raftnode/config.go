@@ -72,8 +72,7 @@ type Config struct {
 	// all interfaces.
 	Advertise string
 	// AllowedHosts lists names that the HTTP port serves besides localhost, IP addresses and the
-	// advertised host. "*" allows every name. If it is empty, the port checks the Host header only
-	// if it listens on a loopback address without TLS.
+	// advertised host. "*" allows every name. With TLS, so does an empty list.
 	AllowedHosts []string
 	// Join lists Raft addresses of the cluster's servers, and may include this server's own.
 	// Discovery begins with them on every start. A host name stands for all of its IP addresses,

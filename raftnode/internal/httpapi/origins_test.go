@@ -45,7 +45,8 @@ func TestHTTP_Hosts(t *testing.T) {
 	}{
 		{"loopback", "localhost", nil, "localhost 127.0.0.1 advertised", "proxy.example"},
 		{"loopback with names", "localhost", []string{"proxy.example"}, "advertised proxy.example", "page.example"},
-		{"other address", "s1", nil, "page.example", ""},
+		{"other address", "s1", nil, "localhost 192.0.2.1 advertised", "page.example"},
+		{"other address with any name", "s1", []string{"*"}, "page.example", ""},
 		{"other address with names", "s1", []string{"proxy.example"}, "advertised proxy.example", "page.example"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
