@@ -28,6 +28,8 @@ var (
 	ErrNotEmpty = errors.New("the data directory is not empty")
 	// ErrNotRestorable indicates that a snapshot is intact, but no cluster can start from it.
 	ErrNotRestorable = errors.New("the snapshot cannot be restored")
+	// ErrClock indicates that the wall clock is so wrong that [Restore] cannot derive epochs from it.
+	ErrClock = errors.New("the clock of this machine is wrong")
 	// ErrVersion indicates that this version of berth is too old for its cluster's state.
 	ErrVersion = errors.New("this version is too old for its cluster")
 	// ErrReopen indicates that the caller should immediately call [Open] again with the same

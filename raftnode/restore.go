@@ -16,6 +16,10 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
+// ClockStart returns the time from which [Restore] counts. It must never change, or a later restore
+// could have smaller epochs.
+func ClockStart() time.Time { return time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) }
+
 // RestoreConfig configures [Restore].
 type RestoreConfig struct {
 	// Name is the name of the new server. DataDir is its data directory, which must be empty or not
@@ -24,11 +28,12 @@ type RestoreConfig struct {
 	// View is the state to restore, as returned by [snapshot.Decode]. Required.
 	View *snapshot.View
 	// AboveGeneration makes the new recovery generation greater than this value. It is always
-	// greater than the snapshot's. If other clusters were already restored from any snapshot of the
-	// same cluster, set it to the generation of the newest one. Otherwise that cluster may have
-	// issued the same epochs as the new one, or larger ones. It must be less than
+	// greater than the snapshot's, and at least the one that the clock selects. Set it if a cluster
+	// with a higher generation than that has issued epochs. It must be less than
 	// [fsm.GenerationMaxSQL], unless the snapshot's generation is not.
 	AboveGeneration uint16
+	// Now replaces the wall clock, for tests in virtual time. It must not be before [ClockStart].
+	Now time.Time
 	// KeepLocks keeps the snapshot's sessions and locks. By default they are dropped, and holders
 	// must acquire their locks again.
 	KeepLocks bool
@@ -61,6 +66,8 @@ func (c RestoreConfig) Validate() error {
 // Afterwards, start the server with its usual [Config]. Servers with empty data directories then
 // join it.
 //
+// The new epochs follow the wall clock, so the later of two restores of one snapshot has the larger ones.
+//
 // If root calls Restore, the new files get the owner of the data directory, or of its nearest
 // existing parent.
 //
@@ -69,7 +76,7 @@ func (c RestoreConfig) Validate() error {
 // members' leases from the old cluster have expired. For locks, see [RestoreConfig.HoldersEnded].
 //
 // Restore returns the errors of [RestoreConfig.Validate], or a [*RefusedError] that wraps
-// [ErrNotEmpty], [ErrDataDir] or [ErrNotRestorable]. If Restore is interrupted, [Open] rejects the
+// [ErrNotEmpty], [ErrDataDir], [ErrClock] or [ErrNotRestorable]. If Restore is interrupted, [Open] rejects the
 // directory, and Restore can be run on it again.
 func Restore(c RestoreConfig) (*snapshot.View, error) {
 	if err := c.Validate(); err != nil {
@@ -77,6 +84,10 @@ func Restore(c RestoreConfig) (*snapshot.View, error) {
 	}
 	if err := storage.CheckRestore(c.DataDir); err != nil {
 		return nil, c.dirError(err)
+	}
+	age, err := c.clockAge()
+	if err != nil {
+		return nil, err
 	}
 	self := storage.BootstrapServer{Server: c.Name, Incarnation: ulid.Make().String()}
 	id := storage.Identity{
@@ -86,7 +97,8 @@ func Restore(c RestoreConfig) (*snapshot.View, error) {
 		Cluster:          bootstrap.ClusterID([]storage.BootstrapServer{self}),
 		FormerTTL:        time.Duration(min(max(c.View.Cluster.MaxMemberTTL, c.View.Cluster.MaxReadLease, 1), math.MaxInt64/2)),
 	}
-	v, err := fsm.Restore(c.View, id.Cluster, c.AboveGeneration, c.KeepLocks)
+	above := max(c.AboveGeneration, fsm.ClockGeneration(age)-1)
+	v, err := fsm.Restore(c.View, id.Cluster, above, c.KeepLocks)
 	if err != nil && c.AboveGeneration >= fsm.GenerationMaxSQL {
 		return nil, refused(fmt.Errorf("%w: %w", ErrNotRestorable, err),
 			"set --above-generation to the generation of the newest cluster, plus a small margin such as 10")
@@ -95,6 +107,7 @@ func Restore(c RestoreConfig) (*snapshot.View, error) {
 		return nil, refused(fmt.Errorf("%w: %w", ErrNotRestorable, err),
 			"restore another file, with the version of berth that saved it or a newer one")
 	}
+	v = fsm.SkipEpochs(v, age)
 	if !c.HoldersEnded {
 		v = fsm.AwaitHolders(v, c.View)
 	}
@@ -105,6 +118,21 @@ func Restore(c RestoreConfig) (*snapshot.View, error) {
 		return nil, c.dirError(err)
 	}
 	return v, nil
+}
+
+// clockAge returns the time since [ClockStart]. It rejects a clock that cannot be right: one in the
+// past could repeat epochs, and one in the far future would use up the generations for good.
+func (c *RestoreConfig) clockAge() (time.Duration, error) {
+	now := c.Now
+	if now.IsZero() {
+		now = time.Now()
+	}
+	age := now.Sub(ClockStart())
+	if age < 0 || age > fsm.ClockAgeMax {
+		return 0, refused(fmt.Errorf("%w: it shows %s", ErrClock, now.UTC().Format(time.RFC3339)),
+			"set the clock, because the new cluster's epochs follow it; then restore again")
+	}
+	return age, nil
 }
 
 // dirError wraps an error from the target directory in a *RefusedError with a hint.

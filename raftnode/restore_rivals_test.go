@@ -19,7 +19,7 @@ func restoreOn(t *testing.T, c *raftnodetest.Cluster, servers ...*raftnodetest.S
 	}
 	for _, s := range servers {
 		s.Dir = t.TempDir()
-		nodetest.Must(raftnode.Restore(raftnode.RestoreConfig{Name: s.Name, DataDir: s.Dir, View: v}))
+		nodetest.Must(raftnode.Restore(raftnode.RestoreConfig{Name: s.Name, DataDir: s.Dir, View: v, Now: raftnode.ClockStart()}))
 	}
 }
 
@@ -118,7 +118,7 @@ func TestRestore_StrayStopsNoCluster(t *testing.T) {
 		stray := c.Servers[2]
 		stray.Stop()
 		stray.Dir = t.TempDir()
-		nodetest.Must(raftnode.Restore(raftnode.RestoreConfig{Name: stray.Name, DataDir: stray.Dir, View: v}))
+		nodetest.Must(raftnode.Restore(raftnode.RestoreConfig{Name: stray.Name, DataDir: stray.Dir, View: v, Now: raftnode.ClockStart()}))
 		stray.Start()
 		wantRefusal(t, stray, raftnode.ErrForeignCluster, "empty --data-dir")
 		if stray.Node.Group() != nil {

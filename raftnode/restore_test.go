@@ -235,7 +235,7 @@ func TestRestore_Refusals(t *testing.T) {
 	if list, ok := err.(interface{ Unwrap() []error }); !ok || len(list.Unwrap()) != 2 || !errors.As(err, &field) || field.Field != "Name" {
 		t.Errorf("a bad name and no directory: got %v, want two errors, the first for Name", err)
 	}
-	if v, err := raftnode.Restore(raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "c"), View: good, DryRun: true}); err != nil || v.Cluster.Generation != 1 {
+	if v, err := raftnode.Restore(raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "c"), View: good, DryRun: true, Now: raftnode.ClockStart()}); err != nil || v.Cluster.Generation != 1 {
 		t.Errorf("dry run: got %v, want generation 1", err)
 	}
 	if entries, err := os.ReadDir(full); err != nil || len(entries) != 1 {
@@ -432,7 +432,7 @@ func TestRestore_WhileOldClusterRuns(t *testing.T) {
 		first := c.Servers[0]
 		first.Kill()
 		first.Dir = t.TempDir()
-		if _, err := raftnode.Restore(raftnode.RestoreConfig{Name: first.Name, DataDir: first.Dir, View: v}); err != nil {
+		if _, err := raftnode.Restore(raftnode.RestoreConfig{Name: first.Name, DataDir: first.Dir, View: v, Now: raftnode.ClockStart()}); err != nil {
 			t.Fatal(err)
 		}
 		first.Start()

@@ -76,7 +76,8 @@ type Cluster struct {
 	// Generation is the recovery generation. It increases whenever log indexes may be reused, as
 	// after a restore.
 	Generation uint16
-	// EpochBase is the log index from which this generation's epochs are counted.
+	// EpochBase is the log index from which this generation's epochs are counted. After a restore it
+	// may lie before index zero, modulo 2^64.
 	EpochBase uint64
 	// FeatureLevel identifies the set of commands and fields that every server is known to support.
 	FeatureLevel uint32

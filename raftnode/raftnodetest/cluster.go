@@ -29,9 +29,10 @@ type Cluster struct {
 	// Servers lists all servers, including those that are not running.
 	Servers []*Server
 
-	t      testing.TB
-	change func(*raftnode.Config)
-	conns  []*grpc.ClientConn
+	t       testing.TB
+	change  func(*raftnode.Config)
+	created time.Time
+	conns   []*grpc.ClientConn
 }
 
 // Server is one server of a [Cluster]. Its name and data directory survive restarts. Node is nil
@@ -50,7 +51,7 @@ type Server struct {
 // Config before each start.
 func NewCluster(t testing.TB, n int, change func(*raftnode.Config)) *Cluster {
 	t.Helper()
-	c := &Cluster{Network: NewNetwork(), t: t, change: change}
+	c := &Cluster{Network: NewNetwork(), t: t, change: change, created: time.Now()}
 	for i := range n {
 		c.Add(fmt.Sprint("s", i+1))
 	}
@@ -250,7 +251,10 @@ func (c *Cluster) restore(v *snapshot.View, keepLocks bool) {
 		s.Dir = c.t.TempDir()
 	}
 	first := c.Servers[0]
-	if _, err := raftnode.Restore(raftnode.RestoreConfig{Name: first.Name, DataDir: first.Dir, View: v, KeepLocks: keepLocks}); err != nil {
+	// Virtual time begins in the year 2000, which Restore rejects.
+	now := raftnode.ClockStart().Add(time.Since(c.created))
+	config := raftnode.RestoreConfig{Name: first.Name, DataDir: first.Dir, View: v, KeepLocks: keepLocks, Now: now}
+	if _, err := raftnode.Restore(config); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, s := range c.Servers {

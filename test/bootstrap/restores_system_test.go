@@ -65,8 +65,8 @@ func checkRestore(t *testing.T, disks [3]disk, want string) {
 		c.correctAll()
 	}
 	c.awaitHealthy()
-	if out, _ := c.status(c.addresses("localhost", "grpc-addr"), "--wait=30s"); !strings.Contains(out, "generation 1 ") {
-		t.Errorf("got the status\n%s\nwant the first restore's generation 1", out)
+	if out, _ := c.status(c.addresses("localhost", "grpc-addr"), "--wait=30s"); !strings.Contains(out, "generation 30001 ") {
+		t.Errorf("got the status\n%s\nwant the first restore's generation 30001", out)
 	}
 }
 
@@ -79,7 +79,7 @@ func (c *cluster) prepareDisk(s *server, d disk) {
 		s.flags["data-dir"] = name + "-empty"
 	case restored:
 		s.flags["data-dir"] = name + "-restored"
-		c.mustRun("snapshot", "restore", "backup.berth", "--name", name, "--data-dir", s.flags["data-dir"])
+		c.mustRun("snapshot", "restore", "backup.berth", "--name", name, "--data-dir", s.flags["data-dir"], "--above-generation=30000")
 	}
 	s.correct["data-dir"] = name + "-new"
 	if s == c.servers[0] {

@@ -144,7 +144,7 @@ func TestRestore_Database(t *testing.T) {
 }
 
 func TestRestore_Berth(t *testing.T) {
-	for name, source := range map[string]string{"backup": "before.berth", "no backup": "--empty --above-generation 0"} {
+	for name, source := range map[string]string{"backup": "before.berth", "no backup": "--empty"} {
 		t.Run(name, func(t *testing.T) {
 			s := newHoldService(t)
 			server := s.StartServers(1, "--member-ttl", "5s")[0]

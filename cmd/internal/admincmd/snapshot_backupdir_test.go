@@ -64,7 +64,7 @@ func TestBackupDir_ConcurrentSavesKeepNewest(t *testing.T) {
 func TestRestore_UsesNeighbors(t *testing.T) {
 	d := backupdir.Dir(t.TempDir())
 	old := writeBackup(t, d, snapshot.Cluster{ID: "old", FeatureLevel: 1}, 0, 5)
-	writeBackup(t, d, snapshot.Cluster{ID: "new", Generation: 3}, 1, 5)
+	writeBackup(t, d, snapshot.Cluster{ID: "new", Generation: 30003}, 1, 5)
 	restore := func(path string, dryRun bool) (string, error) {
 		var out strings.Builder
 		r := restoreCmd{App: &cli.App{Out: &out, Err: &out, Printer: output.Printer{Format: output.Table, Out: &out}}}
@@ -72,7 +72,7 @@ func TestRestore_UsesNeighbors(t *testing.T) {
 		err := r.run([]string{path})
 		return out.String(), err
 	}
-	for i, want := range []int{4, 4, 5} {
+	for i, want := range []int{30004, 30004, 30005} {
 		if got, err := restore(old, i == 0); !strings.Contains(got, fmt.Sprintf("generation %d\n", want)) {
 			t.Errorf("restore %d: got %s (%v), want generation %d", i, got, err, want)
 		}

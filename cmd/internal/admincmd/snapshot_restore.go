@@ -32,11 +32,7 @@ func snapshotRestoreCommand(a *cli.App) *cobra.Command {
 		}
 		return nil
 	}
-	var c *cobra.Command
-	c = cli.NewCommand("restore FILE", "Create a new cluster from a snapshot file", args, func(_ context.Context, args []string) error {
-		if r.empty && !c.Flags().Changed("above-generation") {
-			return cli.Usagef("--empty needs --above-generation, with the generation of the lost cluster")
-		}
+	c := cli.NewCommand("restore FILE", "Create a new cluster from a snapshot file", args, func(_ context.Context, args []string) error {
 		return r.run(args)
 	})
 	c.Long = `Create the data directory for the first server of a new cluster, with the state in the file. Start
@@ -60,23 +56,23 @@ for one member lease. If all old holders have stopped, --holders-ended skips the
 later, find the placeholder lock with berth lock list and its session with berth lock get, and
 release it with berth lock release.
 
-The new generation is above those of the .berth files beside FILE, and of the earlier restores
-that are recorded in its directory. If the old cluster was restored from another place, set
---above-generation to the generation of the newest restored cluster, which berth status and berth
-snapshot inspect show. Resources could otherwise treat that cluster's tokens as newer. It must be
-below 32767, because larger epochs do not fit into the BIGINT of SQL fencing.`
+The new epochs follow this machine's clock, so a later restore has larger ones. The generation is
+also above those of the .berth files beside FILE, and of the earlier restores that are recorded in
+its directory. If another restored cluster has a higher generation than --dry-run shows, pass that
+in --above-generation. It must be below 32767, because larger epochs do not fit into the BIGINT of
+SQL fencing.`
 	c.Example = `  berth snapshot restore before.berth --name s1 --data-dir /var/lib/berth --dry-run
   berth snapshot restore before.berth --name s1 --data-dir /var/lib/berth
-  berth snapshot restore --empty --above-generation 0 --name s1 --data-dir /var/lib/berth`
+  berth snapshot restore --empty --name s1 --data-dir /var/lib/berth`
 	f := c.Flags()
 	f.StringVar(&r.config.Name, "name", "", "name of the new cluster's first server (required)")
 	f.StringVar(&r.config.DataDir, "data-dir", "", "data directory to create; must be empty or absent (required)")
 	f.Uint16Var(&r.config.AboveGeneration, "above-generation", 0,
-		"make the recovery generation higher than this (default: the file's generation)")
+		"make the recovery generation higher than this (default: it follows the clock)")
 	f.BoolVar(&r.config.KeepLocks, "keep-locks", false, "keep sessions and locks, for holders that will be pointed at the new cluster")
 	f.BoolVar(&r.config.HoldersEnded, "holders-ended", false,
 		"grant locks immediately, because all lock holders of the old cluster have stopped")
-	f.BoolVar(&r.empty, "empty", false, "restore no file, and start without state; needs --above-generation")
+	f.BoolVar(&r.empty, "empty", false, "restore no file, and start without state")
 	cli.IgnoreEnvironment(f, "empty")
 	f.BoolVar(&r.config.DryRun, "dry-run", false, "check everything and print the result, but write nothing")
 	return c
@@ -121,8 +117,7 @@ func (r *restoreCmd) run(args []string) error {
 	}
 	if !r.config.DryRun && len(dirs) > 0 {
 		if err := dirs[0].RecordRestore(restored.Cluster.Generation); err != nil {
-			r.Note(fmt.Sprintf("cannot record this restore, so a later one needs --above-generation %d: %v",
-				restored.Cluster.Generation, err))
+			r.Note(fmt.Sprintf("cannot record this restore beside the file: %v", err))
 		}
 	}
 	done := &apiv1.SnapshotRestore{
@@ -207,7 +202,6 @@ func (r *restoreCmd) table(rows *output.Rows, s *apiv1.SnapshotRestore) {
 	if !r.config.HoldersEnded {
 		rows.Line("It grants no locks for the first minutes, because old holders may still be running: see --holders-ended.")
 	}
-	rows.Line("If the old cluster has been restored before, that cluster's tokens may be larger: see --above-generation.")
 	rows.Line("Add servers with berth serve --join and empty data directories; they may keep their old names. " +
 		"Restart all members and clients.")
 }

@@ -47,15 +47,21 @@ func (r *release) restore() {
 	}
 	wantText(t, must(t, r.client("alice", "kind list")), "third")
 	background(t, r.client("shop", "host --name shop-2 --kinds room"))
-	wantGeneration(t, r.epoch("place", "room/1"), 1)
+	wantEpochAbove(t, r.epoch("place", "room/1"), firstGenerationEnd)
 }
 
-func wantGeneration(t *testing.T, epoch string, want uint64) {
+// wantEpochAbove returns the epoch in text, which must be larger than floor.
+func wantEpochAbove(t *testing.T, text string, floor uint64) uint64 {
 	t.Helper()
-	if n, err := strconv.ParseUint(strings.TrimSpace(epoch), 10, 64); err != nil || n>>48 != want {
-		t.Errorf("got the epoch %q, want one of generation %d", epoch, want)
+	epoch, err := strconv.ParseUint(strings.TrimSpace(text), 10, 64)
+	if err != nil || epoch <= floor {
+		t.Errorf("got the epoch %q, want one above %d", text, floor)
 	}
+	return epoch
 }
+
+// firstGenerationEnd is above all epochs of a cluster that was not restored.
+const firstGenerationEnd = 1 << 48
 
 // TestInstall_Backup follows the manual to back up and restore a server that requires roles.
 func TestInstall_Backup(t *testing.T) {
@@ -95,12 +101,12 @@ func TestInstall_Backup(t *testing.T) {
 	t.Log("the newest backup restores the server")
 	restore := manual(t, backupPage, "Restore with the package")
 	m.run(restore[0] + restore[1])
-	wantGeneration(t, epoch(), 1)
+	restored := wantEpochAbove(t, epoch(), firstGenerationEnd)
 	wantText(t, admin("berth kind list"), "least-loaded")
 
 	t.Log("without any backup, the epochs still grow")
 	m.run(restore[0] + manual(t, backupPage, "Without any backup")[0])
-	wantGeneration(t, epoch(), 2)
+	wantEpochAbove(t, epoch(), restored)
 
 	t.Log("a purge stops the timer and keeps the backups")
 	m.run(`link=/etc/systemd/system/timers.target.wants/berth-backup.timer
