@@ -18,13 +18,13 @@ type backend struct{ node *Node }
 
 var _ serving.Backend = backend{}
 
-// Self returns the server's static properties.
+// Self returns the server's properties.
 func (b backend) Self() serving.Self {
 	n := b.node
 	return serving.Self{
 		Name: n.config.Name, Incarnation: n.identity().Incarnation, RaftAddress: n.raftAddress, GRPCAddress: n.grpcAddress,
-		HTTPAddress: n.httpAddress, Version: n.config.Version, Started: n.started, PlacementsMax: n.config.PlacementsMax,
-		AlarmsMax: n.config.AlarmsMax,
+		HTTPAddress: n.httpAddress, Version: n.config.Version, Started: n.started, PlacementsMax: n.placementsMax(),
+		AlarmsMax: n.alarmsMax(),
 	}
 }
 

@@ -167,7 +167,7 @@ func TestBootstrap_MoreServersThanExpected(t *testing.T) {
 func TestBootstrap_AtOtherClustersOldAddress(t *testing.T) {
 	nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
 		if c.Name == "x" {
-			c.Expect, c.Join = 0, nil
+			c.Expect, c.Join = 1, nil
 		} else {
 			c.Join = []string{"s1:7421", "x:7421"}
 		}

@@ -6,11 +6,13 @@ import (
 	"os"
 	"slices"
 	"syscall"
+
+	"github.com/berth/berth/raftnode/internal/consensus/storage"
 )
 
 // Check returns what [Config.Validate] does. If that finds nothing, it also loads the TLS files and
-// verifies the certificate as the running server would. It changes nothing, opens no port and reads
-// nothing in the data directory, so it is safe while a server with this configuration runs.
+// verifies the certificate as the running server would. It changes nothing, opens no port and does
+// not lock the data directory, so it is safe while a server with this configuration runs.
 func (c Config) Check() error {
 	if err := c.Validate(); err != nil {
 		return err
@@ -19,6 +21,9 @@ func (c Config) Check() error {
 	var errs []error
 	if info, err := os.Stat(c.DataDir); (err == nil && !info.IsDir()) || errors.Is(err, syscall.ENOTDIR) {
 		errs = append(errs, &FieldError{Field: "DataDir", Value: c.DataDir, Rule: "must be a directory"})
+	}
+	if c.mustHaveData() && storage.HasNoCluster(c.DataDir) {
+		errs = append(errs, c.noClusterError())
 	}
 	hosts := map[int][]string{} // by port
 	advertised := func(field, address string) string {

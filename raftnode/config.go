@@ -36,8 +36,8 @@ const (
 	// ActivationTimeoutDefault is the default time that a member has to confirm an activation.
 	ActivationTimeoutDefault = 5 * time.Second
 	// PlacementsMaxDefault is the default limit on placements. With UUIDs as keys, that many take 2
-	// GB of memory on each server, and up to twice that under load. The limit stops a runaway
-	// caller before all servers run out of memory.
+	// GB of memory on each server, and up to twice that under load. The command berth serve
+	// derives both limits from its memory instead.
 	PlacementsMaxDefault = 50_000_000
 	// AlarmsMaxDefault is the default limit on alarms. With UUIDs as keys, that many take 180 MB.
 	AlarmsMaxDefault = 1_000_000
@@ -87,8 +87,8 @@ type Config struct {
 	// waits three election timeouts, so that an existing cluster that knows its name can contact
 	// it.
 	//
-	// If Expect is zero, the server waits for a cluster to join. If Join is empty too, Expect
-	// defaults to 1.
+	// If Expect is zero, the server waits for a cluster to join. If Join is empty too, a server with
+	// a loopback RaftAddress forms its own cluster. Any other starts only if DataDir has a cluster.
 	Expect int
 	// Timing selects the timeout profile: "lan" (the default), "local" or "wan". Use the same value
 	// on all servers.
@@ -99,11 +99,11 @@ type Config struct {
 	// ActivationTimeout is how long a member may take to confirm an activation that it has started,
 	// from 100ms to 1h. The default is [ActivationTimeoutDefault].
 	ActivationTimeout time.Duration
-	// PlacementsMax limits the number of placements while this server is the leader. At the limit,
+	// PlacementsMax limits the number of placements. The smallest among the servers applies. At the limit,
 	// new placements are rejected and existing ones are unaffected. Concurrent calls may exceed the
 	// limit by the number of identities that they place. The default is [PlacementsMaxDefault].
 	PlacementsMax int
-	// AlarmsMax limits the number of alarms while this server is the leader. At the limit, setting a
+	// AlarmsMax limits the number of alarms. The smallest among the servers applies. At the limit, setting a
 	// new one fails with LIMIT_REACHED. The default is [AlarmsMaxDefault].
 	AlarmsMax int
 	// ConnectionsMax limits the connections of the gRPC and HTTP ports together. At the limit, the
@@ -355,6 +355,21 @@ func (c Config) Validate() error {
 		invalid("PlacementsMax", c.PlacementsMax, "must be greater than 0")
 	}
 	return errors.Join(errs...)
+}
+
+// mustHaveData reports whether the server may start only on a data directory that has a cluster.
+// Servers on other machines may have joined it, and after losing its disk it would form a second
+// cluster beside theirs. c must not have its defaults yet.
+func (c *Config) mustHaveData() bool {
+	host, _, err := net.SplitHostPort(c.RaftAddress)
+	isReachable := err == nil && !isLoopback(host)
+	return isReachable && len(c.Join) == 0 && c.Expect == 0 && c.JoinCluster == ""
+}
+
+// noClusterError is the error for an empty data directory, if mustHaveData is true.
+func (c *Config) noClusterError() error {
+	return &FieldError{Field: "DataDir", Value: c.DataDir, Rule: "has no cluster yet: " +
+		"pass --join with the Raft addresses of the cluster's servers, or --expect 1 to form a cluster of one server"}
 }
 
 // isLoopback reports whether host is reachable only from this machine.

@@ -18,7 +18,7 @@ import (
 // newMonitor returns the server's monitor. The data directory and the TLS files must be open.
 func (n *Node) newMonitor() *diagnosis.Monitor {
 	c := diagnosis.Config{
-		PlacementsMax: n.config.PlacementsMax,
+		PlacementsMax: n.placementsMax,
 		BackupAgeMax:  n.config.BackupAgeMax,
 		Created:       n.clusterCreated,
 		LastBackup:    n.dir.LoadBackupTime(),
@@ -62,7 +62,7 @@ func (n *Node) clusterCreated() time.Time {
 // sharedSettings returns the values that must be equal on all servers, by flag.
 func (n *Node) sharedSettings() map[string]string {
 	c := &n.config
-	settings := map[string]string{"timing": c.Timing, "max-placements": fmt.Sprint(c.PlacementsMax), "max-alarms": fmt.Sprint(c.AlarmsMax)}
+	settings := map[string]string{"timing": c.Timing, "max-placements": fmt.Sprint(n.placementsMax()), "max-alarms": fmt.Sprint(n.alarmsMax())}
 	if n.keys == nil {
 		return settings
 	}

@@ -8,7 +8,7 @@ import (
 
 var (
 	descAlarms        = desc("alarms", "Identities that have an alarm.")
-	descAlarmsLimit   = desc("alarms_limit", "The limit on alarms while this server leads: its --max-alarms.")
+	descAlarmsLimit   = desc("alarms_limit", "The limit on alarms while this server leads: the smallest --max-alarms among the servers.")
 	descAlarmOverdue  = desc("alarm_overdue_seconds", "How long ago the oldest unfinished alarm became due (leader only).")
 	descAlarmFailures = desc("alarm_failures_total",
 		"Failed callbacks of alarms, and failed placements for them, since this server became the leader.")
@@ -40,7 +40,7 @@ func (c alarmCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	ch <- prometheus.MustNewConstMetric(descAlarms, prometheus.GaugeValue, float64(v.AlarmCount()))
-	ch <- prometheus.MustNewConstMetric(descAlarmsLimit, prometheus.GaugeValue, float64(c.node.config.AlarmsMax))
+	ch <- prometheus.MustNewConstMetric(descAlarmsLimit, prometheus.GaugeValue, float64(c.node.alarmsMax()))
 	ch <- prometheus.MustNewConstMetric(descAlarmOverdue, prometheus.GaugeValue, overdue.Seconds())
 	ch <- prometheus.MustNewConstMetric(descAlarmFailures, prometheus.CounterValue, float64(failures))
 }

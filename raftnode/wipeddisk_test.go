@@ -1,7 +1,9 @@
 package raftnode_test
 
 import (
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -95,9 +97,9 @@ func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
 // while the others keep running. It has no Join addresses, but the others probe it.
 func TestWipedDisk_FirstServerIsRejected(t *testing.T) {
 	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
-		c.Expect, c.Join = 0, nil
+		c.Expect, c.Join = 1, nil
 		if c.Name != "s1" {
-			c.Join = []string{"s1:7421"}
+			c.Expect, c.Join = 0, []string{"s1:7421"}
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		nodetest.AwaitConvergence(t, c, 3)
@@ -106,6 +108,29 @@ func TestWipedDisk_FirstServerIsRejected(t *testing.T) {
 		wipe(t, first)
 		first.Start()
 		wantRefusal(t, first, raftnode.ErrOtherDisk, "with --join")
+	})
+}
+
+// Without Join and Expect, a server that other machines can reach starts only if it has data. It
+// could otherwise form a second cluster while its peers are down.
+func TestWipedDisk_NeedsJoinOrExpect(t *testing.T) {
+	expect := 1
+	nodetest.WithCluster(t, 1, func(c *raftnode.Config) { c.Expect, c.Join = expect, nil }, func(t *testing.T, c *raftnodetest.Cluster) {
+		s := c.Leader(nil)
+		s.Stop()
+		expect = 0
+		if err := s.Config().Check(); err != nil {
+			t.Errorf("check with data: got %v, want no error", err)
+		}
+		s.Start()
+		c.Leader(nil)
+
+		wipe(t, s)
+		for what, err := range map[string]error{"start": s.TryStart(), "check": s.Config().Check()} {
+			if text := fmt.Sprint(err); !strings.Contains(text, "--join") || !strings.Contains(text, "--expect 1") {
+				t.Errorf("%s without data: got %v, want a refusal that names --join and --expect 1", what, err)
+			}
+		}
 	})
 }
 

@@ -49,9 +49,9 @@ pod does. With each empty data directory it takes a new name, SLOT.SUFFIX, and j
 The leader then removes the slot's previous server, and promotes the new one. If another cluster may
 get the addresses in --join, pass the ID of the right one in --join-cluster.
 
-Without --join, a server with an empty data directory bootstraps its own cluster. It first waits
-briefly, in case an existing cluster with a server of that --name contacts it. Once other servers
-have joined, add --join to its command line so that it can find them.
+With --expect 1, a server with an empty data directory bootstraps its own cluster. That is the default
+only without --join and with a loopback --raft-addr. Once other servers have joined, replace --expect
+by --join, or the server would form a second cluster if it lost its disk.
 
 With --tls-cert, --tls-key and --tls-ca, all three ports use mutual TLS and accept certificates
 signed by a CA in --tls-ca. The Raft port accepts only server certificates. The HTTP port serves
@@ -97,17 +97,17 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	cli.SetSyntax(f, cli.Words, "join")
 	f.StringVar(&s.config.JoinCluster, "join-cluster", "",
 		"ID of the only cluster that the server may belong to; it then never bootstraps one")
-	f.IntVar(&s.config.Expect, "expect", 0, "number of servers that bootstrap a new cluster (default 1 without --join)")
+	f.IntVar(&s.config.Expect, "expect", 0, "number of servers that bootstrap a new cluster (default 1 on loopback without --join)")
 	cli.AddAlias(f, "expect", "bootstrap-expect")
 	f.StringVar(&s.config.Timing, "timing", "lan", "timeout profile: lan, local or wan; use the same value on all servers")
 	cli.SetEnum(f, "timing", "lan", "local", "wan")
 	f.DurationVar(&s.config.MemberTTL, "member-ttl", 0, "duration of a member's lease (default 5s, or 10s with --timing wan)")
 	f.DurationVar(&s.config.ActivationTimeout, "activation-timeout", raftnode.ActivationTimeoutDefault,
 		"confirmation timeout: time for a member to confirm an activation, unless its kind has --confirm-within")
-	f.IntVar(&s.config.PlacementsMax, "max-placements", raftnode.PlacementsMaxDefault,
-		"maximum number of placements, enforced by the leader; use the same value on all servers")
-	f.IntVar(&s.config.AlarmsMax, "max-alarms", raftnode.AlarmsMaxDefault,
-		"maximum number of alarms, enforced by the leader; use the same value on all servers")
+	f.IntVar(&s.config.PlacementsMax, "max-placements", 0,
+		"maximum number of placements; the smallest among the servers applies (default: what fits into memory)")
+	f.IntVar(&s.config.AlarmsMax, "max-alarms", 0,
+		"maximum number of alarms; the smallest among the servers applies (default: what fits into memory)")
 	f.DurationVar(&s.config.BackupAgeMax, "max-backup-age", 36*time.Hour,
 		"age at which the status and the alerts report the newest backup as too old; 0 for never")
 	f.IntVar(&s.config.HistoryMiB, "history-mib", 0,
@@ -213,6 +213,7 @@ func (s *serveCmd) run(ctx context.Context, flags *pflag.FlagSet) error {
 	if s.pprof {
 		s.config.Pprof = pprofHandler()
 	}
+	fitLimitsToMemory(&s.config, usableMemory())
 	floor := reserveHeapFloor(serverHeapFloor)
 	defer runtime.KeepAlive(floor)
 	go followCgroup(ctx, memlimit.FromCgroup, len(floor), s.config.Logger)

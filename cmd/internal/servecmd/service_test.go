@@ -72,8 +72,8 @@ func TestOpenNode_WaitsForDNS(t *testing.T) {
 			defer cancel()
 			node, err := openNode(ctx, raftnode.Config{
 				Name: "s1", DataDir: t.TempDir(), RaftAddress: "s1:7421", GRPCAddress: "s1:7420", HTTPAddress: "s1:7422", Insecure: true,
-				Logger: hclog.NewNullLogger(),
-				Seams:  raftnode.Seams{Network: lateDNS{raftnodetest.NewNetwork().Host("s1"), time.Now().Add(c.resolves)}},
+				Expect: 1, Logger: hclog.NewNullLogger(),
+				Seams: raftnode.Seams{Network: lateDNS{raftnodetest.NewNetwork().Host("s1"), time.Now().Add(c.resolves)}},
 			})
 			if err == nil {
 				err = node.Close(ctx)

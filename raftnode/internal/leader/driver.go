@@ -32,8 +32,8 @@ type Config struct {
 	BatchDelay time.Duration
 	// ActivationTimeout is how long an owner may take to confirm, unless the kind overrides it.
 	ActivationTimeout time.Duration
-	// PlacementsMax is the server's limit on the number of placements, or zero.
-	PlacementsMax int
+	// PlacementsMax returns the limit on the number of placements.
+	PlacementsMax func() int
 	// Now reads the lease clock.
 	Now func() lease.Instant
 	// Logger receives the driver's findings about members and identities. It may be nil.

@@ -158,7 +158,7 @@ func StartFuzzServer(f *testing.F) (*raftnodetest.Network, *grpc.ClientConn) {
 	network := raftnodetest.NewNetwork()
 	n, err := raftnode.Open(raftnode.Config{
 		Name: "s1", DataDir: f.TempDir(), RaftAddress: "s1:7421", GRPCAddress: "s1:7420", HTTPAddress: "s1:7422", Insecure: true,
-		Seams: raftnode.Seams{Network: network.Host("s1"), KeepProcess: true},
+		Expect: 1, Seams: raftnode.Seams{Network: network.Host("s1"), KeepProcess: true},
 	})
 	if err != nil {
 		f.Fatal(err)

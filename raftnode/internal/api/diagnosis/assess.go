@@ -45,7 +45,7 @@ func (m *Monitor) Assess(
 	for _, r := range reports {
 		requests, lastBackup = append(requests, r.Requests...), max(lastBackup, r.LastBackupUnixMs)
 	}
-	a.checkLimit(uint64(m.config.PlacementsMax))
+	a.checkLimit(uint64(m.config.PlacementsMax()))
 	a.checkKinds(m.kindsInUse(v, requests))
 	a.checkRequests(requests)
 	if n := automaticBlocks(v, visible); n > 0 {

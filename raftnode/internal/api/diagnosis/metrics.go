@@ -13,7 +13,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descLimit       = desc("berth_placements_limit", "The limit on placements while this server leads: its --max-placements.")
+	descLimit       = desc("berth_placements_limit", "The limit on placements while this server leads: the smallest --max-placements among the servers.")
 	descKindMembers = desc(KindMembersMetric,
 		"Members that are eligible for a kind, even if they are full, for the 100 kinds in use that have the fewest. "+
 			"Absent for a certificate that is limited to kinds.", "kind")
@@ -51,7 +51,7 @@ func (m *Monitor) Collect(ch chan<- prometheus.Metric) {
 	}
 	m.requests.total.Collect(ch)
 	report := m.Report()
-	gauge(descLimit, float64(m.config.PlacementsMax))
+	gauge(descLimit, float64(m.config.PlacementsMax()))
 	gauge(descBackup, float64(report.LastBackupUnixMs/1000))
 	gauge(descDiverged, float64(len(m.divergedServers())))
 	for setting, value := range report.Settings {

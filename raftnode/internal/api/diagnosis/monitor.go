@@ -29,8 +29,8 @@ const persistInterval = 10 * time.Second
 
 // Config describes a server to its [Monitor].
 type Config struct {
-	// PlacementsMax is the limit on placements.
-	PlacementsMax int
+	// PlacementsMax returns the limit on placements.
+	PlacementsMax func() int
 	// BackupAgeMax is the age at which a backup is overdue. Zero means never.
 	BackupAgeMax time.Duration
 	// Created returns when the cluster was created. It is called only once View returns a state.

@@ -20,14 +20,13 @@ import (
 type alarmHandler struct {
 	*memberStream
 	kinds []string // those that have a callback
-	limit int      // on the cluster's alarms
 
 	awaitingLevel chan struct{} // semaphore of size requestsInFlight
 }
 
 // subscribeAlarms makes the driver send the member its due alarms. first is its Join or Resume.
 func subscribeAlarms(m *memberStream, first *apiv1.FromMember) *alarmHandler {
-	h := &alarmHandler{memberStream: m, limit: m.server.Backend.Self().AlarmsMax, awaitingLevel: make(chan struct{}, requestsInFlight)}
+	h := &alarmHandler{memberStream: m, awaitingLevel: make(chan struct{}, requestsInFlight)}
 	declared := slices.Concat(first.GetJoin().GetAlarmKinds(), first.GetResume().GetAlarmKinds())
 	if member := m.Group.View().Incarnation(m.session.Incarnation); member != nil {
 		h.kinds = slices.DeleteFunc(slices.Clone(member.Kinds), func(kind string) bool { return !slices.Contains(declared, kind) })
@@ -119,7 +118,7 @@ func (h *alarmHandler) commandFor(r *apiv1.AlarmReport) (command fsm.Body, err e
 	}
 	switch r.GetType() {
 	case apiv1.AlarmReport_SET:
-		command = &fsm.SetAlarm{AlarmOwner: owner, Due: uint64(r.AtMs), Limit: uint64(h.limit)}
+		command = &fsm.SetAlarm{AlarmOwner: owner, Due: uint64(r.AtMs), Limit: uint64(h.server.Backend.Self().AlarmsMax)}
 	case apiv1.AlarmReport_END:
 		command = &fsm.EndAlarm{AlarmOwner: owner, Next: uint64(r.AtMs), Version: placement.Epoch(r.Version)}
 	case apiv1.AlarmReport_FAIL:
@@ -161,7 +160,7 @@ func (h *alarmHandler) verdictError(owner fsm.AlarmOwner, r *fsm.Result) error {
 	switch r.Verdict {
 	case placement.LimitReached:
 		return apimsg.Errorf(apiv1.ReasonLimitReached, nil,
-			"cannot set an alarm for %v: the limit of %d alarms (--max-alarms) is reached", owner.Identity, h.limit)
+			"cannot set an alarm for %v: the limit of %d alarms (--max-alarms) is reached", owner.Identity, h.server.Backend.Self().AlarmsMax)
 	case placement.EpochMismatch:
 		return apimsg.Errorf(apiv1.ReasonEpochMismatch, nil,
 			"%v is not settled on this member with epoch %d", owner.Identity, uint64(owner.Epoch))

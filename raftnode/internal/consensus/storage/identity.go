@@ -63,6 +63,14 @@ type BootstrapServer struct {
 	Address string `json:"address"`
 }
 
+// HasNoCluster reports whether the directory at path is absent, empty, or that of a server which has
+// not found a cluster yet. It takes no lock. It returns false if the directory is unusable, which
+// opening it explains.
+func HasNoCluster(path string) bool {
+	id, _, err := (&Dir{path: path}).LoadIdentity()
+	return err == nil && id.Cluster == ""
+}
+
 // LoadIdentity reads the identity. ok is false if the directory is new. It returns [ErrIncomplete]
 // if the identity is missing but other data exists, and [ErrUnfinished] if a restore into the
 // directory was interrupted.

@@ -9,7 +9,6 @@
 package alarms
 
 import (
-	"math"
 	"sync"
 	"time"
 
@@ -35,8 +34,8 @@ type Config struct {
 	Wall func() time.Time
 	// Starter configures the pacing of placements. The dispatcher sets Wanted and WaitingMax.
 	Starter starter.Config
-	// PlacementsMax is the server's limit on placements, or zero.
-	PlacementsMax int
+	// PlacementsMax returns the limit on placements.
+	PlacementsMax func() int
 }
 
 // Dispatcher delivers alarms for one tenure. It is safe for concurrent use.
@@ -140,10 +139,7 @@ func (d *Dispatcher) Step() (place []placement.Identity) {
 // placementRoom returns how many more placements alarms may cause. They leave the last tenth of the
 // limit to requests.
 func (d *Dispatcher) placementRoom(v *snapshot.View) int {
-	limit := d.config.PlacementsMax
-	if limit == 0 {
-		return math.MaxInt
-	}
+	limit := d.config.PlacementsMax()
 	settled, pending := v.Count()
 	return max(0, limit-limit/10-settled-pending)
 }

@@ -40,9 +40,10 @@ type world struct {
 func newWorld(t testing.TB) *world {
 	w := &world{t: t, machine: fsm.New(snapshot.Empty()), view: snapshot.Empty()}
 	w.Dispatcher = New(Config{
-		View: func() *snapshot.View { return w.view },
-		Now:  func() lease.Instant { return lease.Instant(time.Hour + w.elapsed) },
-		Wall: func() time.Time { return time.UnixMilli(startMs).Add(w.elapsed + w.skew) },
+		View:          func() *snapshot.View { return w.view },
+		Now:           func() lease.Instant { return lease.Instant(time.Hour + w.elapsed) },
+		Wall:          func() time.Time { return time.UnixMilli(startMs).Add(w.elapsed + w.skew) },
+		PlacementsMax: func() int { return 1 << 30 },
 		Starter: starter.Config{
 			Outage:         func(string) (int, bool) { return 0, false },
 			ConfirmTimeout: func(*snapshot.View, string) time.Duration { return 5 * time.Second },
@@ -317,7 +318,7 @@ func TestHangingLoadsKeepTheWindowOpen(t *testing.T) {
 
 func TestLeavesPlacementsToRequests(t *testing.T) {
 	w := newWorld(t)
-	w.config.PlacementsMax = 20
+	w.config.PlacementsMax = func() int { return 20 }
 	w.add("cart", 30, startMs)
 	w.want("orders", w.run(time.Second, w.end), 18)
 	for a := range w.view.Alarms() {

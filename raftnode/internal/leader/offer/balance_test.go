@@ -30,7 +30,7 @@ func TestBalanced_OffersCountOnce(t *testing.T) {
 		},
 	} {
 		run(t, func(f *fixture) {
-			f.Tracker = NewTracker(f, f, func(placement.Identity) bool { return true }, 0)
+			f.Tracker = NewTracker(f, f, func(placement.Identity) bool { return true }, highLimit)
 			f.do(&fsm.SetKind{Kind: "cart", Settings: placement.KindSettings{Strategy: "balanced"}})
 			place := func(from, to int) {
 				for i := from; i < to; i++ {

@@ -57,7 +57,7 @@ type Tracker struct {
 	tenure        Tenure
 	orders        Orders
 	displaced     func(placement.Identity) bool
-	placementsMax int
+	placementsMax func() int
 
 	mu         sync.Mutex
 	offers     map[placement.Identity]*offer // until the outcome of the commit is known
@@ -96,10 +96,10 @@ type unresolvedCommand struct {
 	unknown *raftgroup.UnknownError
 }
 
-// NewTracker returns the tracker of a tenure. placementsMax is the limit that the server checks against its
-// view, or zero. The view lacks offers, so the tracker makes none that could exceed that limit.
+// NewTracker returns the tracker of a tenure. placementsMax returns the limit that the server checks against its
+// view. The view lacks offers, so the tracker makes none that could exceed that limit.
 // displaced returns the [fsm.Command.Displaced] of an identity, and must not call the tracker.
-func NewTracker(t Tenure, orders Orders, displaced func(placement.Identity) bool, placementsMax int) *Tracker {
+func NewTracker(t Tenure, orders Orders, displaced func(placement.Identity) bool, placementsMax func() int) *Tracker {
 	return &Tracker{
 		tenure: t, orders: orders, displaced: displaced, placementsMax: placementsMax,
 		offers: map[placement.Identity]*offer{}, commands: map[placement.Identity]int{},
@@ -133,7 +133,7 @@ func (tr *Tracker) register(c *call, mayOffer bool) (orders []Order, ready []int
 	if v != tr.view {
 		tr.view, tr.offerer = v, tr.newOffererLocked(v)
 	}
-	mayOffer = mayOffer && (tr.placementsMax == 0 || v.RecordCount()+offersMax <= tr.placementsMax)
+	mayOffer = mayOffer && v.RecordCount()+offersMax <= tr.placementsMax()
 	var block []offer
 	for i := range c.commands {
 		it, id := item{c, i}, c.commands[i].Body.(*fsm.Place).Identity

@@ -48,7 +48,7 @@ func run(t *testing.T, test func(f *fixture)) {
 		f.do(&fsm.RegisterServer{Server: snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: fsm.FeatureLevel}})
 		f.do(&fsm.SetFeatureLevel{Level: fsm.FeatureLevel})
 		f.member = f.do(&fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}).Incarnation
-		f.Tracker = NewTracker(f, f, noneDisplaced, 0)
+		f.Tracker = NewTracker(f, f, noneDisplaced, highLimit)
 		test(f)
 		f.cancel()
 		synctest.Wait()
@@ -388,7 +388,7 @@ func TestPlace_TenureEnds(t *testing.T) {
 
 func TestPlace_NearQuota(t *testing.T) {
 	run(t, func(f *fixture) {
-		f.Tracker = NewTracker(f, f, noneDisplaced, offersMax)
+		f.Tracker = NewTracker(f, f, noneDisplaced, func() int { return offersMax })
 		f.start(f.ctx, place(1), retry(2)).want("none", "new pending")
 		f.start(f.ctx, place(3)).want("new pending")
 	})
@@ -462,3 +462,6 @@ func TestCommit_MemberWasBlocked(t *testing.T) {
 		}
 	})
 }
+
+// highLimit is a limit on placements that no test reaches.
+func highLimit() int { return 1 << 30 }

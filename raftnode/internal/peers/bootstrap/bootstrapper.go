@@ -65,6 +65,8 @@ type Config struct {
 	// Expect is the number of servers that form a new cluster. If it is zero, the server only
 	// joins.
 	Expect int
+	// Limits are the server's own limits on the state.
+	Limits Limits
 	// SavedAddresses is what the last run passed to [Server.SaveAddresses], or nil.
 	SavedAddresses map[string]string
 	// ElectionTimeout is Raft's election timeout.
@@ -88,6 +90,7 @@ type Bootstrapper struct {
 
 	peers       *peerTable
 	rivals      rivalTable
+	limits      limitTable
 	probes      foreignProbes
 	warnings    *throttle.Limiter[string]
 	formedAlone atomic.Bool // this process formed a single-server cluster
@@ -96,10 +99,13 @@ type Bootstrapper struct {
 
 // New returns a Bootstrapper for server. The caller must call [Bootstrapper.Bind] before any other method.
 func New(server Server, c Config) *Bootstrapper {
-	return &Bootstrapper{
+	b := &Bootstrapper{
 		config: c, server: server, peers: newPeerTable(c.SavedAddresses), warnings: throttle.New[string](warnInterval),
 		rivals: rivalTable{rivals: map[string]observation{}},
+		limits: limitTable{byServer: map[string]Limits{}},
 	}
+	b.limits.smallest.Store(&c.Limits)
+	return b
 }
 
 // Bind gives the Bootstrapper its Raft port and the address that it advertises. It is separate from [New]

@@ -40,6 +40,7 @@ func (b *Bootstrapper) Discover(ctx context.Context) {
 		tasks.Wait()
 		b.probedAll.Store(true)
 		b.checkForeignCluster(&foreign)
+		b.updateLimits() // a server may have been removed
 		interval := helloIntervalForming
 		if b.server.Group() != nil {
 			interval = helloInterval
@@ -168,6 +169,7 @@ func (b *Bootstrapper) observe(g *port.Greeting, inJoin bool) {
 			b.server.Stop(b.otherDiskError(g.Server))
 			return
 		}
+		b.recordLimits(g.Server, o.hello.Limits)
 	}
 	if o.hello.Cluster != b.cluster() && b.probes.persistentFrom(g.Server) {
 		// The sender must be a leader. Otherwise it may be a leftover of an old cluster.

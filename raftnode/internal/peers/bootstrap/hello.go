@@ -34,6 +34,8 @@ type hello struct {
 	// AloneSince is when the sender began to serve, in Unix milliseconds. It is set only while the sender
 	// can have rivals.
 	AloneSince int64 `json:"alone,omitempty"`
+	// Limits are the sender's own limits on the state. They are set if it has a cluster.
+	Limits Limits `json:"limits,omitzero"`
 	// Uptime is how long the sender has been running. It is sent only to a clone, which is a
 	// process with the same name and incarnation.
 	Uptime time.Duration `json:"running,omitempty"`
@@ -65,6 +67,7 @@ func (b *Bootstrapper) encodeHello(toClone bool) []byte {
 	if id := b.server.Identity(); id.Cluster != "" {
 		h = hello{Cluster: id.Cluster, IsLeader: b.server.IsLeader(), BootstrapServers: id.BootstrapServers, Servers: map[string]string{}}
 		h.AloneSince = b.aloneSince()
+		h.Limits = b.config.Limits
 		if g := b.server.Group(); g != nil {
 			for s := range g.View().Servers() {
 				h.Servers[s.Name] = s.Incarnation

@@ -1,0 +1,54 @@
+package servecmd
+
+import (
+	"cmp"
+	"math"
+	"os"
+	"runtime/debug"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/berth/berth/raftnode"
+)
+
+// fitLimitsToMemory sets the limits on placements and alarms that c leaves open, so that a runaway
+// caller gets an error before all servers are killed together.
+func fitLimitsToMemory(c *raftnode.Config, memory uint64) {
+	placements := placementsFor(memory)
+	c.PlacementsMax = cmp.Or(c.PlacementsMax, placements)
+	c.AlarmsMax = cmp.Or(c.AlarmsMax, max(1, placements/10))
+}
+
+// placementsFor returns how many placements with UUID keys fit into memory bytes. It interpolates
+// the table under "Memory" in docs/install.md.
+func placementsFor(memory uint64) int {
+	switch mib := memory >> 20; {
+	case mib >= 1024:
+		return int(min(3_000_000+(mib-1024)*12_000_000/2048, raftnode.PlacementsMaxDefault))
+	case mib >= 512:
+		return int(500_000 + (mib-512)*2_500_000/512)
+	default:
+		return int(max(1, mib*500_000/512))
+	}
+}
+
+// usableMemory returns the smallest of the machine's memory, the cgroup's limit and GOMEMLIMIT.
+func usableMemory() uint64 {
+	const unlimited = 1 << 50
+	smallest := uint64(unlimited)
+	for _, read := range []memlimit.Provider{memlimit.FromSystem, memlimit.FromCgroup, fromGoVariable} {
+		if limit, err := read(); err == nil {
+			smallest = min(smallest, limit)
+		}
+	}
+	return smallest
+}
+
+// fromGoVariable returns GOMEMLIMIT, as the runtime has parsed it.
+func fromGoVariable() (uint64, error) {
+	limit := debug.SetMemoryLimit(-1) // only reads it
+	if os.Getenv("GOMEMLIMIT") == "" || limit == math.MaxInt64 {
+		return 0, memlimit.ErrNoLimit
+	}
+	return uint64(limit), nil
+}
