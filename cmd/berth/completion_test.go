@@ -28,7 +28,7 @@ var (
 		peer-listen poll prefix raft-addr reason release route serial server slot upstream weight
 		count database header prepare read write`)
 	freeTextCommands = []string{
-		"certs", "certs revoke", "context remove", "context set", "context use", "lock acquire", "lock break", "lock get",
+		"certs", "certs revoke", "context remove", "context set", "context use", "init", "lock acquire", "lock break", "lock get",
 		"lock release", "lock renew", "member unblock", "server remove", "server transfer",
 	}
 )

@@ -31,7 +31,7 @@ func New(a *cli.App) *cobra.Command {
 			admincmd.Bench(a), admincmd.Explain(a), admincmd.Console(a), admincmd.Debug(a), admincmd.Context(a)),
 		inGroup("running",
 			servecmd.Dev(a), servecmd.Demo(a), servecmd.Serve(a), servecmd.Agent(a), servecmd.Host(a),
-			admincmd.Certs(a), admincmd.Version(a), faultcmd.Fault(a), faultcmd.Check(a)),
+			admincmd.Init(a), admincmd.Certs(a), admincmd.Version(a), faultcmd.Fault(a), faultcmd.Check(a)),
 	)...)
 	root.AddGroup(
 		&cobra.Group{ID: "identities", Title: "Identities:"},

@@ -1,0 +1,103 @@
+package admincmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/setup"
+)
+
+// Init returns the command berth init.
+func Init(a *cli.App) *cobra.Command {
+	c := cli.NewCommand("init HOST...", "Write the certificates and settings of a cluster", cobra.MinimumNArgs(1),
+		func(_ context.Context, hosts []string) error { return runInit(a, hosts) })
+	c.Long = `Write the files for a cluster with TLS, roles and hourly backups, and print the commands that start
+it. Each HOST is the name or IP address at which all other machines reach a server. The servers need
+the Debian package, or its user and units. The command contacts no machine, and overwrites no file.
+
+  certs/       the certificate authority (CA), its revocation list and all certificates. Yours is
+               admin.crt. Keep ca.key secret: berth certs needs it to issue more.
+  NAME.tar     a server's settings, keys and backup job, without ca.key. NAME is the first part of
+               its host, or all of it if that is taken.
+
+It also adds a context for the cluster, which becomes the current one unless you have one already.
+
+To add servers to the running cluster, run the command again in the same directory, with their hosts.
+It skips the hosts that have a certificate. To start over instead, use an empty directory.`
+	c.Example = `  berth init s1.example s2.example s3.example
+  berth init s4.example s5.example`
+	return c
+}
+
+// initResult is the output of berth init.
+type initResult struct {
+	Archives []string `json:"archives"`
+	Context  string   `json:"context,omitempty"`
+	Next     []string `json:"next"`
+}
+
+func runInit(a *cli.App, hosts []string) error {
+	contexts, err := cli.LoadContexts()
+	if err != nil {
+		return err
+	}
+	plan, err := setup.NewPlan(hosts)
+	if err != nil {
+		return err
+	}
+	var result initResult
+	err = plan.Write(func() (err error) {
+		result.Context, err = plan.SaveContext(contexts)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	status := "berth status --wait 1m"
+	if result.Context != "" && result.Context != contexts.Current {
+		status += " --context " + result.Context
+	}
+	result.Next = append(plan.StartCommands(), status)
+	for _, s := range plan.Added {
+		result.Archives = append(result.Archives, s.Archive())
+	}
+	warnOfOverrides(a, result.Context)
+	return a.Printer.Print(result, func(r *output.Rows) { printInit(r, plan, result) })
+}
+
+// warnOfOverrides warns of variables that would lead the next command away from the named context.
+func warnOfOverrides(a *cli.App, name string) {
+	saved, err := cli.LoadContexts()
+	if err != nil {
+		return
+	}
+	if c, err := saved.Find(name); err == nil {
+		(&contextCmd{App: a}).warnOfVariables(name, c)
+	}
+}
+
+func printInit(r *output.Rows, plan *setup.Plan, result initResult) {
+	if plan.IsNewCluster() {
+		r.Row(setup.CertsDir+"/", "the CA and all certificates; keep ca.key secret")
+	}
+	for _, s := range plan.Added {
+		what := fmt.Sprintf("the settings and keys of %s", s.Host)
+		if !plan.IsNewCluster() {
+			what += ", which joins the running cluster"
+		}
+		r.Row(s.Archive(), what)
+	}
+	if result.Context != "" {
+		r.Row("context "+result.Context, "the servers and your certificate")
+	}
+	r.Line("")
+	r.Line("Install the package on each server, and then run:")
+	for _, command := range result.Next {
+		r.Line("  %s", command)
+	}
+}

@@ -1,0 +1,80 @@
+package setup
+
+import (
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/placement"
+)
+
+// SaveContext adds a context for a new cluster, or adds the servers to the contexts of an existing
+// one. It returns the name of the context, or "" if the existing cluster has none.
+func (p *Plan) SaveContext(contexts *cli.ContextFile) (name string, err error) {
+	certs, err := filepath.Abs(CertsDir)
+	if err != nil {
+		return "", err
+	}
+	if p.IsNewCluster() {
+		name = p.addContext(contexts, certs)
+	} else if name = p.extendContexts(contexts, certs); name == "" {
+		return "", nil
+	}
+	return name, contexts.Save()
+}
+
+func (p *Plan) addContext(contexts *cli.ContextFile, certs string) (name string) {
+	c := &cli.Context{
+		Name:    freeContextName(contexts, p.Added[0]),
+		Servers: addresses(p.Added, grpcPort),
+		Cert:    filepath.Join(certs, adminName+".crt"),
+		Key:     filepath.Join(certs, adminName+".key"),
+		CA:      filepath.Join(certs, mtls.AuthorityCert),
+	}
+	contexts.Set(c, []string{"server", "tls-cert", "tls-key", "tls-ca"})
+	if contexts.Current == "" {
+		contexts.Use(c.Name)
+	}
+	return c.Name
+}
+
+// freeContextName returns the domain of the first server, or its name if it has none. It appends a
+// number if another context has that name.
+func freeContextName(contexts *cli.ContextFile, first Server) string {
+	_, base, _ := strings.Cut(first.Host, ".")
+	if net.ParseIP(first.Host) != nil || placement.MemberID(base).Validate() != nil {
+		base = first.Name
+	}
+	base = base[:min(len(base), placement.MemberIDBytesMax-len("-999"))]
+	for name, n := base, 2; ; name, n = fmt.Sprint(base, "-", n), n+1 {
+		if _, err := contexts.Find(name); err != nil && name != cli.NoContext {
+			return name
+		}
+	}
+}
+
+// extendContexts adds the new servers to each context that has this CA and one of the existing servers.
+// It returns the current one among them, or else the first.
+func (p *Plan) extendContexts(contexts *cli.ContextFile, certs string) (name string) {
+	existing := addresses(p.Existing, grpcPort)
+	for _, c := range contexts.Contexts {
+		hasServer := slices.ContainsFunc(c.Servers, func(address string) bool { return slices.Contains(existing, address) })
+		if !hasServer || c.CA != filepath.Join(certs, mtls.AuthorityCert) {
+			continue
+		}
+		for _, address := range addresses(p.Added, grpcPort) {
+			if !slices.Contains(c.Servers, address) {
+				c.Servers = append(c.Servers, address)
+			}
+		}
+		contexts.Set(c, []string{"server"})
+		if name == "" || c.Name == contexts.Current {
+			name = c.Name
+		}
+	}
+	return name
+}

@@ -1,0 +1,144 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/placement"
+)
+
+// Server is a server's name, and the host at which others reach it.
+type Server struct{ Name, Host string }
+
+// Archive returns the file name of the server's archive.
+func (s Server) Archive() string { return s.Name + ".tar" }
+
+// addresses returns each server's address with the given port.
+func addresses(servers []Server, port string) (list []string) {
+	for _, s := range servers {
+		list = append(list, net.JoinHostPort(s.Host, port))
+	}
+	return list
+}
+
+// hostBytesMax is the limit of DNS.
+const hostBytesMax = 253
+
+var (
+	// hostName matches nothing that a shell, ssh or YAML would interpret.
+	hostName = regexp.MustCompile(`^([a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?\.)*[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
+	// onlyDigits matches a mistyped IPv4 address.
+	onlyDigits = regexp.MustCompile(`^[0-9.]+$`)
+)
+
+// parseHosts returns the hosts in their canonical spelling. It rejects a repeated one.
+func parseHosts(arguments []string) (hosts []string, err error) {
+	for _, argument := range arguments {
+		host, err := parseHost(argument)
+		if err != nil {
+			return nil, cli.Usagef("invalid host %.80q: %w", argument, err)
+		}
+		if slices.Contains(hosts, host) {
+			return nil, cli.Usagef("the host %s is repeated: each server needs its own machine", host)
+		}
+		hosts = append(hosts, host)
+	}
+	return hosts, nil
+}
+
+func parseHost(text string) (string, error) {
+	if ip, err := netip.ParseAddr(text); err == nil {
+		if ip = ip.Unmap(); ip.IsUnspecified() || ip.IsMulticast() || ip.Zone() != "" {
+			return "", errors.New("must be an address at which other machines reach the server")
+		}
+		return ip.String(), nil
+	}
+	host := strings.ToLower(text)
+	if len(host) > hostBytesMax || !hostName.MatchString(host) || onlyDigits.MatchString(host) {
+		return "", errors.New("must be one host name or IP address, such as s1.example, without a user or a port")
+	}
+	return host, nil
+}
+
+// findServers returns the servers whose certificates are in [CertsDir] and not revoked, and all
+// hosts in those certificates.
+func findServers() (servers []Server, hosts []string, err error) {
+	entries, err := os.ReadDir(CertsDir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, err
+	}
+	for _, entry := range entries {
+		name, isCertificate := strings.CutSuffix(entry.Name(), ".crt")
+		if !isCertificate {
+			continue
+		}
+		cert := mtls.FindPrevious(CertsDir, name)
+		isServer := len(cert.Hosts) > 0 && (cert.Role == role.Server || cert.Role == role.None)
+		if !isServer || cert.Revoked {
+			continue
+		}
+		own, err := parseHosts(cert.Hosts)
+		if err != nil {
+			return nil, nil, fmt.Errorf("cannot tell the server's host from %s: %w", filepath.Join(CertsDir, entry.Name()), err)
+		}
+		servers, hosts = append(servers, Server{name, own[0]}), append(hosts, own...)
+	}
+	return servers, hosts, nil
+}
+
+// nameServers names each server after the first label of its host, or after the whole host if that
+// label is ambiguous, as in berth.eu and berth.us.
+func nameServers(hosts []string) (servers []Server, err error) {
+	labels := map[string]int{}
+	for _, host := range hosts {
+		labels[shortName(host)]++
+	}
+	for _, host := range hosts {
+		name := shortName(host)
+		if labels[name] > 1 || isTaken(name) {
+			name = fullName(host)
+		}
+		if isTaken(name) {
+			return nil, cli.Usagef("cannot name the server at %s: the name %s belongs to another certificate in %s; "+
+				"use another host name", host, name, CertsDir)
+		}
+		if err := placement.MemberID(name).Validate(); err != nil {
+			return nil, cli.Usagef("cannot name the server at %s: a name has at most %d bytes", host, placement.MemberIDBytesMax)
+		}
+		servers = append(servers, Server{name, host})
+	}
+	return servers, nil
+}
+
+// shortName returns the first label of a host name, or the full name of an IP address.
+func shortName(host string) string {
+	if net.ParseIP(host) != nil {
+		return fullName(host)
+	}
+	label, _, _ := strings.Cut(host, ".")
+	return label
+}
+
+// fullName returns host as a server's name, which has no colon and begins with a letter or digit.
+func fullName(host string) string {
+	if strings.Contains(host, ":") {
+		return "ip-" + strings.ReplaceAll(host, ":", "-")
+	}
+	return host
+}
+
+// isTaken reports whether a certificate has, had or will get the name.
+func isTaken(name string) bool {
+	return name == "ca" || name == adminName || name == backupName || mtls.FindPrevious(CertsDir, name).Found
+}
