@@ -20,8 +20,9 @@ const batchesInFlight = 4
 const stdinHelp = `
 
 --stdin reads one identity per line, berth's own -o jsonl, or CSV with a header that names the
-column "identity" (or "kind" and "key"), in UTF-8 or UTF-16. A bad line is reported and skipped. So
-is a line that looks like a row of a table or of CSV without a header, unless --literal is set.`
+column "identity" (or "kind" and "key"), in UTF-8, or in UTF-16 with a byte-order mark. A bad line
+is reported and skipped. So is a line that looks like a row of a table or of CSV without a header,
+unless --literal is set.`
 
 // IdentitySource selects where a command's identities come from: its arguments, or standard input
 // with --stdin.

@@ -59,12 +59,14 @@ func TestRead(t *testing.T) {
 		{"long line", "a/" + strings.Repeat("x", 70000) + "\na/2", []string{"!line 1: it has more than 65536", "a/2"}},
 
 		{"UTF-16", le("\ufeffa/é🙂\r\n"), []string{"a/é🙂"}},
-		{"UTF-32", "\xff\xfe\x00\x00a\x00\x00\x00/\x00\x00\x001\x00\x00\x00", []string{"a/1"}},
+		{"UTF-32", "\xff\xfe\x00\x00a\x00\x00\x00/\x00\x00\x001\x00\x00\x00", []string{"!UTF-32"}},
+		{"UTF-16 without a mark", le("a/1\na/2"), []string{"!UTF-16 without a byte-order mark"}},
+		{"U+FFFD in a key", "\"a/\ufffd\"\n{\"kind\":\"b\",\"key\":\"\ufffd\"}", []string{"a/\ufffd", "b/\ufffd"}},
 		{"truncated UTF-16", le("\ufeffa/1\na/2") + "3", []string{"a/1", "!invalid UTF-16"}},
 		{"unpaired surrogate", le("\ufeffa/1") + "\x00\xd8" + le("\na/2"), []string{"!invalid UTF-16", "a/2"}},
-		{"UTF-16 appended", "a/1\n" + le("a/2"), []string{"a/1", "!mixes UTF-8 and UTF-16"}},
+		{"UTF-16 appended", "a/1\n" + le("a/2"), []string{"a/1", "!line 2 has NUL bytes"}},
 		{"Windows-1252", "a/caf\xe9\nid,x\na/caf\xe9,1\na/2,caf\xe9", []string{"!save the list as UTF-8", "!save the list as CSV UTF-8", "a/2"}},
-		{"workbook", "PK\x03\x04\nxl/workbook.xml\n", []string{"!save it as CSV"}},
+		{"workbook", "PK\x03\x04\x14\x00\nxl/workbook.xml\n", []string{"!save it as CSV"}},
 
 		{"quoted cells", "\"a/1,2\"\n\"a/5\"\" disk\"\n\"a/3\";;\n\"\"\n,,", []string{"a/1,2", `a/5" disk`, "a/3"}},
 		{"open quote", "\"a/1\na/2", []string{"!invalid quoted cell", "a/2"}},
@@ -126,10 +128,10 @@ func TestRead_Literal(t *testing.T) {
 func TestRead_InputFails(t *testing.T) {
 	broken := errors.New("input/output error")
 	for in, want := range map[string]string{
-		"a/4":                                  "[]",
-		"a/41\na/4":                            "[a/41]",
-		"id,x\na/41,\na/4,\"x\n":               "[a/41]",
-		toUTF16(binary.BigEndian, "a/41\na/4"): "[a/41]",
+		"a/4":                    "[]",
+		"a/41\na/4":              "[a/41]",
+		"id,x\na/41,\na/4,\"x\n": "[a/41]",
+		toUTF16(binary.BigEndian, "\ufeffa/41\na/4"): "[a/41]",
 	} {
 		var got []string
 		var errs []error

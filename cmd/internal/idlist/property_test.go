@@ -51,8 +51,9 @@ func (g generator) save(text string) io.Reader {
 	if g.IntN(2) == 0 {
 		text = strings.TrimSuffix(text, "\n")
 	}
-	text = g.pick("", "\ufeff") + strings.ReplaceAll(g.pick("", "\n", "  \n")+text, "\n", g.pick("\n", "\r\n", "\r"))
-	text = g.pick(text, toUTF16(binary.LittleEndian, text), toUTF16(binary.BigEndian, text))
+	text = strings.ReplaceAll(g.pick("", "\n", "  \n")+text, "\n", g.pick("\n", "\r\n", "\r"))
+	marked := "\ufeff" + text
+	text = g.pick(text, marked, toUTF16(binary.LittleEndian, marked), toUTF16(binary.BigEndian, marked))
 	if g.IntN(2) == 0 {
 		return iotest.OneByteReader(strings.NewReader(text))
 	}
