@@ -167,10 +167,7 @@ groups:
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthcertificateexpiring
 
       - alert: BerthCertificateUnusable
-        # Servers of release 0.2.0 have only the counter.
-        expr: |
-          berth_tls_files_usable == 0
-          or (increase(berth_tls_reload_failures_total[1h]) > 0 unless berth_tls_files_usable)
+        expr: berth_tls_files_usable == 0
         labels:
           severity: warning
         annotations:

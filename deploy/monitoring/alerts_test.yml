@@ -186,10 +186,6 @@ tests:
     input_series:
       - series: 'berth_tls_files_usable{job="berth", instance="s1"}'
         values: 1 0+0x130 1+0x10
-      - series: 'berth_tls_reload_failures_total{job="berth", instance="s1"}'
-        values: 0 1+0x120 2+0x20
-      - series: 'berth_tls_reload_failures_total{job="berth", instance="s2"}'
-        values: 0 1+0x140
     alert_rule_test:
       - alertname: BerthCertificateUnusable
         eval_time: 30m
@@ -197,10 +193,6 @@ tests:
           - exp_labels: {severity: warning, job: berth, instance: s1}
             exp_annotations:
               summary: s1 cannot use its TLS files.
-              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthcertificateunusable
-          - exp_labels: {severity: warning, job: berth, instance: s2}
-            exp_annotations:
-              summary: s2 cannot use its TLS files.
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthcertificateunusable
       - alertname: BerthCertificateUnusable
         eval_time: 120m

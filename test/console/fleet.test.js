@@ -70,7 +70,7 @@ after(async () => {
 
 test("a member of twice the weight is not overloaded", async () => {
   const { page, sees, go } = tab;
-  await go("#/kinds?name=cart"); // its address up to 0.9.0
+  await go("#/kinds?name=cart");
   await sees(".title", "cart2,000 placements · 3 live members");
   await sees(".verdict", /^Even/);
   const rows = await agreesWithCount(shares, "cart", "--by", "member");
@@ -252,25 +252,6 @@ test("many members, in a narrow window", async () => {
     await sees("h2", text);
     assert.equal(await page.evaluate("document.documentElement.scrollWidth"), 390, `${hash} is too wide`);
   }
-});
-
-test("with an older server, a page says what is missing", async () => {
-  const { page, sees, go } = tab;
-  await page.route(/placements:count/, (route) => route.fulfill({ status: 404, json: { message: "not found" } }));
-  await page.route(/v1\/(alarms|rebalancer)/, (route) => route.fulfill({ status: 400, json: { message: "too old", details: [{ reason: "UNSUPPORTED_VERSION" }] } }));
-  for (const [hash, shown, missing] of [
-    ["#/kind?name=room", "Strategyrendezvous", "The rebalancer's figures are missing"],
-    ["#/members", "shop-2", "Shares are missing"],
-    ["#/kinds", "3 kinds", "Counts and shares are missing"],
-    ["#/alarms", "Only this kind", "Alarms are missing"],
-    ["#/member?name=shop-2", "Weight100", "Counts and shares are missing"],
-    ["#/identity?q=cart", "50 placements so far", "The server did not count them all"],
-  ]) {
-    await go(hash);
-    await sees("main", shown);
-    await sees("main", missing);
-  }
-  await page.unrouteAll({ behavior: "wait" });
 });
 
 test("a long history keeps its start, its end and its gaps", async () => {

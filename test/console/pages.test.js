@@ -260,10 +260,6 @@ test("the events start with the past of members, kinds and leaders, and continue
   await go("#/events?member=forgotten");
   await sees("tr.gap", "This server may lack events up to");
   assert.equal(await page.locator(".empty").count(), 0);
-
-  await page.route(/v1\/events/, (route) => route.fulfill({ status: 404, json: { message: "Not Found" } }), { times: 1 });
-  await go("#/events?member=host-1");
-  await sees("tr.gap", "too old to list them");
   await check();
 });
 

@@ -1,7 +1,7 @@
 // Reads the members, the kinds and the counts of placements. The server answers these counts from
 // its counters, so a page may poll them.
 
-import { asApiError, getJSON, query } from "./api.js";
+import { getJSON, query } from "./api.js";
 
 /** @import {Count, Kind, Member, Read, Rebalancer} from "./types.js" */
 
@@ -25,22 +25,6 @@ export async function readPages(path, params, signal) {
     pageToken = page.nextPageToken ?? "";
   } while (pageToken && pages.length < pagesMax);
   return { pages, more: pageToken !== "" };
-}
-
-/**
- * Returns the result of a request, or undefined if the server or its leader is too old for it.
- * @template T
- * @param {Promise<T>} request
- */
-export async function ifSupported(request) {
-  try {
-    return await request;
-  } catch (thrown) {
-    const error = asApiError(thrown);
-    const unknownPath = error.httpStatus === 404 || error.httpStatus === 501;
-    if (unknownPath || error.reason === "UNSUPPORTED_VERSION") return undefined;
-    throw error;
-  }
 }
 
 /**
@@ -71,18 +55,18 @@ export async function listKinds(level, signal) {
  */
 export async function getRebalancer(level, signal) {
   if (level === "stale") return undefined;
-  /** @type {{pages: Rebalancer[]} | undefined} */
-  const list = await ifSupported(readPages("v1/rebalancer", {}, signal));
-  return list && { ...list.pages[0], kinds: list.pages.flatMap((p) => p.kinds ?? []) };
+  /** @type {{pages: Rebalancer[]}} */
+  const { pages } = await readPages("v1/rebalancer", {}, signal);
+  return { ...pages[0], kinds: pages.flatMap((p) => p.kinds ?? []) };
 }
 
 /**
  * Counts placements, as berth count does. A prefix or a phase makes the server scan them.
  * @param {{level: string, by?: string[], kind?: string, member?: string, prefix?: string, phase?: string}} params
  * @param {AbortSignal} signal
- * @returns {Promise<Count | undefined>}
+ * @returns {Promise<Count>}
  */
-export const countPlacements = (params, signal) => ifSupported(getJSON(`v1/placements:count${query(params)}`, signal));
+export const countPlacements = (params, signal) => getJSON(`v1/placements:count${query(params)}`, signal);
 
 /**
  * Reports whether an incarnation is the one that its name stands for.

@@ -157,24 +157,18 @@ export class Tail {
   async #listPast(signal) {
     const { prefix, ...filter } = this.#filter;
     if (prefix) return {}; // the list has no events of identities
-    try {
-      // One more than fits shows whether older ones exist.
-      /** @type {EventList} */
-      const list = await getJSON(`v1/events${query({ ...filter, limit: this.#receiver.wanted + 1 })}`, signal);
-      this.updated = Date.now();
-      this.truncated = Boolean(list.more ?? list.gaps);
-      this.#cluster = list.cluster;
-      const events = list.events?.filter(this.#matches) ?? [];
-      const limitHidesMatches = list.more && events.length < (list.events?.length ?? 0);
-      if (limitHidesMatches) this.#receiver.deliver([{ gap: "Earlier events are not shown. berth events lists more." }]);
-      this.#receiver.deliver(entriesOf({ ...list, events }));
-      notify();
-      return { index: list.read.index };
-    } catch (error) {
-      if (![404, 501].includes(asApiError(error).httpStatus)) throw error;
-      this.#receiver.deliver([{ gap: "Earlier events are missing: this server is too old to list them." }]);
-      return {};
-    }
+    // One more than fits shows whether older ones exist.
+    /** @type {EventList} */
+    const list = await getJSON(`v1/events${query({ ...filter, limit: this.#receiver.wanted + 1 })}`, signal);
+    this.updated = Date.now();
+    this.truncated = Boolean(list.more ?? list.gaps);
+    this.#cluster = list.cluster;
+    const events = list.events?.filter(this.#matches) ?? [];
+    const limitHidesMatches = list.more && events.length < (list.events?.length ?? 0);
+    if (limitHidesMatches) this.#receiver.deliver([{ gap: "Earlier events are not shown. berth events lists more." }]);
+    this.#receiver.deliver(entriesOf({ ...list, events }));
+    notify();
+    return { index: list.read.index };
   }
 
   /**

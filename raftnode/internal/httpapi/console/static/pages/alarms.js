@@ -2,17 +2,17 @@
 
 import { getJSON, query } from "../api.js";
 import { h, patch } from "../dom.js";
-import { ifSupported, listKinds } from "../fleet.js";
+import { listKinds } from "../fleet.js";
 import { count, duration, plural, seconds, timestamp } from "../format.js";
 import { FallbackFeed } from "../stale.js";
-import { badge, card, empty, form, href, identityLink, kindLink, loading, missing, muted, note, pager, table } from "../widgets.js";
+import { badge, card, empty, form, href, identityLink, kindLink, loading, muted, note, pager, table } from "../widgets.js";
 
 /** @import {Context, Page} from "../main.js" */
 /** @import {Alarm, Read} from "../types.js" */
 
 /** @typedef {{alarms?: Alarm[], nextPageToken?: string, read?: Read}} AlarmPage */
 /** @typedef {{kind: string, alarms: Alarm[], nextPageToken?: string}} Group the earliest alarms of a kind */
-/** @typedef {{groups?: Group[], unread?: string[], read?: Read}} Data groups is unset if the leader is too old */
+/** @typedef {{groups: Group[], unread?: string[], read?: Read}} Data */
 
 const pageSize = 200;
 // Beside other kinds, a kind shows this many overdue alarms, and as many of the next.
@@ -63,9 +63,7 @@ export function openAlarms({ root, params, signal }) {
 async function load(only, pageToken, level, signal) {
   /** @type {(kind: string) => Promise<AlarmPage>} */
   const list = (kind) => getJSON(`v1/alarms${query({ kind, pageSize, pageToken, level })}`, signal);
-  const first = await ifSupported(list(only));
-  if (!first) return {};
-  const { alarms = [], nextPageToken, read } = first;
+  const { alarms = [], nextPageToken, read } = await list(only);
   if (only) return { groups: alarms.length > 0 ? [{ kind: only, alarms, nextPageToken }] : [], read };
 
   const groups = [...new Set(alarms.map((a) => a.kind))].map((kind) => ({ kind, alarms: alarms.filter((a) => a.kind === kind) }));
@@ -84,7 +82,6 @@ async function load(only, pageToken, level, signal) {
  * @param {URLSearchParams} params
  */
 function draw({ groups, unread = [] }, params) {
-  if (!groups) return missing("Alarms", "a leader of a newer release");
   if (groups.length === 0) return empty(params.get("kind") ? "No identity of this kind has an alarm." : "No identity has an alarm.");
   if (params.get("kind")) {
     const [group] = groups;

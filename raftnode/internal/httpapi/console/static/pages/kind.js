@@ -7,7 +7,7 @@ import { whyNoShare } from "../memberparts.js";
 import { ShareHistory, drawHistory } from "../rollout.js";
 import { judge, shareChart } from "../shares.js";
 import { FallbackFeed } from "../stale.js";
-import { card, empty, facts, href, loading, memberLink, missing, muted, note, userText, verdictLine } from "../widgets.js";
+import { card, empty, facts, href, loading, memberLink, muted, note, userText, verdictLine } from "../widgets.js";
 import { balanceCard, requestLoads, requestsCard } from "./balance.js";
 import { failuresCard } from "./kinds.js";
 
@@ -80,14 +80,14 @@ async function load(name, label, level, signal) {
  * @param {URLSearchParams} params
  */
 function draw({ kind, counts, loads, byLabel, rebalancer }, history, status, params) {
-  if (!kind) return empty("There is no kind ", userText(params.get("name") ?? ""), " that you may see. Letter case matters.");
+  if (!kind || !counts) return empty("There is no kind ", userText(params.get("name") ?? ""), " that you may see. Letter case matters.");
   const balance = rebalancer?.kinds?.find((b) => b.name === kind.name);
   const byRequests = kind.rebalance && kind.rebalanceBy === "requests";
   const warning = status?.warnings?.find((w) => w.kind === kind.name)?.message;
   const label = params.get("by") ?? "";
   const allRows = params.has("all") ? undefined : linkWith(params, { all: "1" });
 
-  const totals = [counts && plural(counts.count, "placement"), plural(kind.members ?? 0, "live member"), `strategy ${kind.strategy}`];
+  const totals = [plural(counts.count, "placement"), plural(kind.members ?? 0, "live member"), `strategy ${kind.strategy}`];
   const chart = byLabel ? labelChart(kind, byLabel, label, loads, allRows) : memberChart(kind, loads, allRows);
   const shares = card(
     byLabel ? ["Placements by ", userText(label)] : "Placements by member",
@@ -95,12 +95,12 @@ function draw({ kind, counts, loads, byLabel, rebalancer }, history, status, par
     note("The line marks one share: what each would own if all were even, by weight.", byRequests && " These counts may differ, because the rebalancer evens out requests."),
   );
   return [
-    h("div", { class: "title" }, h("h2", {}, userText(kind.name)), muted(totals.filter(Boolean).join(" · ")), counts && groupLinks(loads, params)),
+    h("div", { class: "title" }, h("h2", {}, userText(kind.name)), muted(totals.join(" · ")), groupLinks(loads, params)),
     warning && h("p", { class: "problem" }, sentence(warning)),
     byRequests && rebalancer && verdict(requestLoads(balance), "requests", "The rebalancer has not measured any requests yet."),
-    !byRequests && counts && verdict(loads, "placements", "No member that can get placements has any."),
+    !byRequests && verdict(loads, "placements", "No member that can get placements has any."),
     byRequests && balance && requestsCard(kind, balance, allRows),
-    counts ? h("div", { class: "pair" }, shares, history.samples.length > 0 && drawHistory(history, label)) : missing("Counts and shares", "a server of release 0.9.0 or later"),
+    h("div", { class: "pair" }, shares, history.samples.length > 0 && drawHistory(history, label)),
     h("div", { class: "pair" }, settingsCard(kind), balanceCard(kind, rebalancer, balance)),
     failuresCard(status, (name) => name === kind.name),
   ];

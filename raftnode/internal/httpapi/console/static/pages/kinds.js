@@ -46,16 +46,16 @@ async function load(level, signal) {
   const counts = await countPlacements({ by: byMember ? ["kind", "member"] : ["kind"], level }, signal);
   /** @type {Map<string | undefined, Load[]>} */
   const loads = new Map(kinds.map((k) => [k.name, []]));
-  for (const g of counts?.groups ?? []) loads.get(g.kind)?.push({ ...g, name: g.member ?? "" });
+  for (const g of counts.groups ?? []) loads.get(g.kind)?.push({ ...g, name: g.member ?? "" });
 
   const rows = kinds.map((kind) => {
     const own = loads.get(kind.name) ?? [];
     const balance = rebalancer?.kinds?.find((b) => b.name === kind.name);
     const ofRequests = kind.rebalanceBy === "requests" ? judge(requestLoads(balance)) : undefined;
-    const placements = counts && own.reduce((sum, l) => sum + l.count, 0);
+    const placements = own.reduce((sum, l) => sum + l.count, 0);
     return { ...kind, placements, balance, byRequests: ofRequests !== undefined, spread: ofRequests ?? judge(own) };
   });
-  return { kinds: rows, more, counted: counts !== undefined, byMember, rebalancer, read };
+  return { kinds: rows, more, byMember, rebalancer, read };
 }
 
 /**
@@ -63,7 +63,7 @@ async function load(level, signal) {
  * @param {Status | undefined} status
  * @param {string} text a part of the names to show
  */
-function draw({ kinds, more, counted, byMember, rebalancer }, status, text) {
+function draw({ kinds, more, byMember, rebalancer }, status, text) {
   /** @param {Kind} k */
   const isFailing = (k) => status?.warnings?.some((w) => w.kind === k.name) ?? false;
   /** @param {Kind} k */
@@ -77,7 +77,7 @@ function draw({ kinds, more, counted, byMember, rebalancer }, status, text) {
   /** @type {Column<(typeof kinds)[number]>[]} */
   const columns = [
     ["Kind", (k) => [kindLink(k.name), isFailing(k) && [" ", badge("failing")]], "subject"],
-    ["Placements", (k) => (k.placements === undefined ? "–" : count(k.placements)), "number"],
+    ["Placements", (k) => count(k.placements), "number"],
     ["Live members", (k) => count(k.members), "number"],
     ["Spread", (k) => (k.spread ? [h("span", { class: `badge ${k.spread.tone}` }, k.spread.word.toLowerCase()), k.byRequests && h("small", {}, "of requests")] : "–")],
     ["Fullest member", ({ spread }) => (spread ? [memberLink(spread.fullest.name), shareBar(spread.fullest, end)] : "–"), "text fullest"],
@@ -86,7 +86,6 @@ function draw({ kinds, more, counted, byMember, rebalancer }, status, text) {
     ["Rebalancer", (k) => (k.rebalance ? balanceBadge(k.balance) : muted("off"))],
   ];
   return [
-    !counted && missing("Counts and shares", "a server of release 0.9.0 or later"),
     card(
       matching.length < kinds.length ? `${count(matching.length)} of ${plural(kinds.length, "kind")}` : plural(kinds.length, "kind"),
       matching.length > 0 ? table("Kinds", columns, shown) : empty(text ? "No kind matches." : "No member has hosted a kind yet."),
@@ -95,7 +94,7 @@ function draw({ kinds, more, counted, byMember, rebalancer }, status, text) {
       !byMember && note("The fleet is too large to compare the members of all kinds here. Each kind's page compares its own."),
     ),
     failuresCard(status, matches),
-    rebalancer ? rebalancerCard(rebalancer) : missing("The rebalancer's figures", "a leader that has a rebalancer"),
+    rebalancer ? rebalancerCard(rebalancer) : missing("The rebalancer's figures", "a leader"),
   ];
 }
 

@@ -7,7 +7,7 @@ import { count, duration, plural, seconds, words } from "../format.js";
 import { drainProgress, failingKinds, observeDrains, stateBadges, whyNoShare } from "../memberparts.js";
 import { shareChart } from "../shares.js";
 import { FallbackFeed } from "../stale.js";
-import { address, card, empty, facts, href, kindLink, loading, missing, muted, note, userText } from "../widgets.js";
+import { address, card, empty, facts, href, kindLink, loading, muted, note, userText } from "../widgets.js";
 
 /** @import {Context, Page} from "../main.js" */
 /** @import {Count, Member} from "../types.js" */
@@ -57,7 +57,7 @@ async function load(name, level, signal) {
 
 /**
  * @param {string} name
- * @param {{incarnations: Member[], counts?: Count}} data
+ * @param {{incarnations: Member[], counts: Count}} data
  */
 function draw(name, { incarnations, counts }) {
   const member = membersByName(incarnations).get(name);
@@ -74,10 +74,10 @@ function draw(name, { incarnations, counts }) {
 /**
  * @param {Member} m
  * @param {Member[]} others the name's other incarnations
- * @param {Count | undefined} counts
+ * @param {Count} counts
  */
 function stateCard(m, others, counts) {
-  const visible = (counts?.groups ?? []).map((g) => g.kind ?? "");
+  const visible = (counts.groups ?? []).map((g) => g.kind ?? "");
   const labels = labelTexts(m.labels);
   return card(
     "Member",
@@ -99,10 +99,9 @@ function stateCard(m, others, counts) {
 
 /**
  * @param {Member} m
- * @param {Count | undefined} counts
+ * @param {Count} counts
  */
 function sharesCard(m, counts) {
-  if (!counts) return card("Placements by kind", missing("Counts and shares", "a server of release 0.9.0 or later"));
   const loads = (counts.groups ?? []).map((g) => ({ ...g, name: g.kind ?? "" }));
   /** @type {import("../shares.js").Chart<import("../shares.js").Load>} */
   const chart = {

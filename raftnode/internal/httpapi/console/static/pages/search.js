@@ -45,12 +45,12 @@ function interpret(text, kinds) {
  * @param {Parameters<typeof countPlacements>[0]} filter
  * @param {boolean} kept
  * @param {AbortSignal} signal
- * @returns {Promise<Total | undefined>}
+ * @returns {Promise<Total>}
  */
 async function countMatches(filter, kept, signal) {
   if (!kept) {
     const counts = await countPlacements(filter, signal);
-    return counts && { n: counts.count };
+    return { n: counts.count };
   }
   /** @type {{pages: {kept?: object[], nextPageToken?: string}[], more: boolean}} */
   const { pages, more } = await readPages("v1/kept", filter, signal);
