@@ -2,8 +2,7 @@
 // holders under partitions, pauses, crashes, disk failures and clock skew, and then check the
 // recorded history against berth's guarantees. docs/fault-tests.md explains how to run them.
 //
-// This package and all packages below it are test tooling. As for every importable package,
-// make compat checks that their exported names stay compatible with each release.
+// This package and all packages below it are test tooling, whose exported names may change.
 //
 // The packages, from the lowest layer to the highest:
 //

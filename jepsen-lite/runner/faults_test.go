@@ -93,7 +93,7 @@ func TestPlan_WitnessedStepsDisplaceNoFault(t *testing.T) {
 func TestPlan_WitnessedWithinDuration(t *testing.T) {
 	s, _ := Find("partitions")
 	for duration, want := range map[time.Duration]int{3800 * ms: 0, 20 * time.Second: 0, 5 * time.Minute: 7} {
-		c := Config{Scenario: s, Duration: duration, Root: "runs", Binary: "berth", pinnedLocks: true}
+		c := Config{Scenario: s, Duration: duration, Root: "runs", Binary: "berth"}
 		c.withDefaults()
 		if err := c.Validate(); err != nil || c.requiresRisk() {
 			t.Errorf("%v: got error %v and requiresRisk %t, want neither", duration, err, c.requiresRisk())

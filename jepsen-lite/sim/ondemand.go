@@ -14,7 +14,7 @@ func (c *caller) activateOnDemand(ctx context.Context) {
 		m := c.w.members[c.host]
 		c.w.mu.Unlock()
 		if m != nil {
-			workload.ActivateOnDemand(ctx, c.Random, m.Member, kinds[1])
+			workload.ActivateOnDemand(ctx, c.Random, m.client, m.Member, kinds[1])
 		}
 		c.think(ctx)
 	}

@@ -127,7 +127,7 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	loopCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	if c.Summons != "" {
-		wg.Go(func() { activateLoop(loopCtx, m, c.Summons) })
+		wg.Go(func() { activateLoop(loopCtx, client, m, c.Summons) })
 	}
 	for i := 0; c.Counters && i < CounterCallers(c.Unclaimed); i++ {
 		wg.Go(func() { counterLoop(loopCtx, m, counters, i) })
@@ -151,10 +151,10 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 const onDemandIntervalMax = 200 * time.Millisecond
 
 // activateLoop activates on-demand identities on m until ctx is done.
-func activateLoop(ctx context.Context, m *lookupclient.Member, kind string) {
+func activateLoop(ctx context.Context, c *lookupclient.Client, m *lookupclient.Member, kind string) {
 	r := rand.New(rand.NewPCG(uint64(m.State().Incarnation), 0))
 	for ctx.Err() == nil {
-		ActivateOnDemand(ctx, r, m, kind)
+		ActivateOnDemand(ctx, r, c, m, kind)
 		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(onDemandIntervalMax))))
 	}
 }

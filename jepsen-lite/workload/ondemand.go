@@ -11,7 +11,7 @@ import (
 )
 
 // onDemandCount is the number of on-demand identities. Their kind settles as soon as
-// it is placed, and members place them by activating them, while a client keeps removing and moving
+// it is placed, and members place and activate them, while a client keeps removing and moving
 // them. These operations are not recorded; the history has only the owners' holds and writes.
 const onDemandCount = 2
 
@@ -28,13 +28,15 @@ func drawOnDemand(r *rand.Rand, kind string) placement.Identity {
 	return OnDemandIdentities(kind)[r.IntN(onDemandCount)]
 }
 
-// ActivateOnDemand tries to activate a random on-demand identity on m. It ignores errors; the
-// owners' holds and writes show whether activations succeed.
-func ActivateOnDemand(ctx context.Context, r *rand.Rand, m *lookupclient.Member, kind string) {
+// ActivateOnDemand places a random on-demand identity, and sends it a request if m is its owner. It
+// ignores errors; the owners' holds and writes show whether activations succeed.
+func ActivateOnDemand(ctx context.Context, r *rand.Rand, c *lookupclient.Client, m *lookupclient.Member, kind string) {
 	ctx, cancel := context.WithTimeout(ctx, onDemandTimeout(r))
 	defer cancel()
-	//lint:ignore SA1019 released programs call it, so the fault tests cover it.
-	_, _ = m.Activate(ctx, drawOnDemand(r, kind))
+	p, _, err := c.Place(ctx, drawOnDemand(r, kind))
+	if err == nil && p.Incarnation == m.State().Incarnation {
+		_ = m.Do(ctx, p.Identity, p.Epoch, func(context.Context, *lookupclient.Activation) error { return nil })
+	}
 }
 
 // DisplaceOnDemand tries to take a random on-demand identity from its owner, by removing it or by
