@@ -70,7 +70,7 @@ func (l *lookup) Get(ci *cluster.ClusterIdentity) *actor.PID {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	p, err := l.resolve(ctx, l.encode(ci.Identity, ci.Kind))
-	for attempts := 1; err == nil && l.probe(p, deadline) == grainGone; attempts++ {
+	for attempts := 1; err == nil && !l.isRunning(p, deadline); attempts++ {
 		if attempts == attemptsMax {
 			err = errors.New("the grain stops as soon as it has started")
 			break
@@ -132,24 +132,11 @@ func (l *lookup) pidOf(p lookupclient.Placement, identity string) *actor.PID {
 	return pid
 }
 
-// grainState is the result of a probe.
-type grainState int
-
-const (
-	grainUnknown grainState = iota // the owner runs the adapter of 0.2.0, which has no probes
-	grainRunning                   // it accepts messages
-	grainGone                      // it stops or has stopped, or its owner does not respond
-)
-
-// probe queries the owner's supervisor, which responds without waiting for the grain's mailbox.
-func (l *lookup) probe(p lookupclient.Placement, deadline time.Time) grainState {
+// isRunning reports whether a grain accepts messages. It queries the owner's supervisor, which responds
+// without waiting for the grain's mailbox.
+func (l *lookup) isRunning(p lookupclient.Placement, deadline time.Time) bool {
 	supervisor, grain := actor.NewPID(p.Address, supervisorName), actor.NewPID(p.Address, processName(p.Identity, p.Epoch))
-	response, err := l.peers.send(l.cluster.ActorSystem.Root, supervisor, p.Index, grain, deadline).result()
-	if running, _ := response.(*wrapperspb.BoolValue); running.GetValue() {
-		return grainRunning
-	}
-	if err == actor.ErrDeadLetter && l.peers.disconnection(p.Address) != nil {
-		return grainUnknown
-	}
-	return grainGone
+	response, _ := l.peers.send(l.cluster.ActorSystem.Root, supervisor, p.Index, grain, deadline).result() // nil after an error
+	running, _ := response.(*wrapperspb.BoolValue)
+	return running.GetValue()
 }

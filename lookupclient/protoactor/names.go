@@ -87,20 +87,9 @@ func epochOf(name string) (placement.Epoch, bool) {
 	return placement.Epoch(epoch), err == nil
 }
 
-// rejoinMark separates the ID of an actor system from the number of times that it has joined.
-const rejoinMark = "#join-"
-
-// encodeMemberID returns the value of memberIDLabel. It differs for each join, because the adapter
-// of 0.2.0 lists a member under that value, and never lists an ID again that has left.
-func encodeMemberID(systemID string, joins int) string {
-	if joins == 1 {
-		return systemID
-	}
-	return systemID + rejoinMark + strconv.Itoa(joins)
-}
-
-// decodeMemberID returns the actor system's ID in a result of encodeMemberID.
+// decodeMemberID returns the actor system's ID in the value of memberIDLabel. After a lost lease, the
+// adapter of 0.13.0 appends the number of its joins.
 func decodeMemberID(label string) string {
-	id, _, _ := strings.Cut(label, rejoinMark)
+	id, _, _ := strings.Cut(label, "#join-")
 	return id
 }

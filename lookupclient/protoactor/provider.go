@@ -126,7 +126,7 @@ func (p *provider) startHosting(ctx context.Context) error {
 		}
 	}
 	p.topology.addSelf()
-	m, err := p.join(ctx, config, 1)
+	m, err := p.join(ctx, config)
 	if err == nil {
 		p.tasks.Go(func() { p.fail(p.host(m, config)) })
 	}
@@ -139,11 +139,11 @@ type membership struct {
 	lost chan struct{} // closed when the lease is lost, whereas Done waits for all grains
 }
 
-// join joins berth. count is how many times the process has then joined.
-func (p *provider) join(ctx context.Context, config lookupclient.MemberConfig, count int) (membership, error) {
+// join joins berth.
+func (p *provider) join(ctx context.Context, config lookupclient.MemberConfig) (membership, error) {
 	labels := map[string]string{}
 	maps.Copy(labels, config.Labels)
-	labels[memberIDLabel], config.Labels = encodeMemberID(p.cluster.ActorSystem.ID, count), labels
+	labels[memberIDLabel], config.Labels = p.cluster.ActorSystem.ID, labels
 	lost, notify := make(chan struct{}), config.OnLeaseLost
 	signal := sync.OnceFunc(func() { close(lost) })
 	config.OnLeaseLost = func() {
@@ -161,7 +161,7 @@ func (p *provider) join(ctx context.Context, config lookupclient.MemberConfig, c
 // After a lost lease it joins again with a new Member. A Member that rejoins by itself activates an
 // identity only after the previous grain has stopped, which may be waiting for that activation.
 func (p *provider) host(m membership, config lookupclient.MemberConfig) error {
-	for count := 2; ; count++ {
+	for {
 		select {
 		case <-p.ctx.Done():
 			p.leave(m.Member)
@@ -175,7 +175,7 @@ func (p *provider) host(m membership, config lookupclient.MemberConfig) error {
 		p.cluster.Logger().Warn("berth lease was lost: all grains stop, and the member joins again", "member", config.Name)
 		previous := m
 		p.tasks.Go(func() { <-previous.Done() })
-		next, err := p.join(p.ctx, config, count)
+		next, err := p.join(p.ctx, config)
 		if err != nil {
 			return err
 		}

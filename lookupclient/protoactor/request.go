@@ -56,7 +56,7 @@ func (r *request) await() (any, error) {
 		if !errors.Is(err, actor.ErrDeadLetter) || attempts == attemptsMax {
 			return response, err
 		}
-		if err != errNotSent && r.lookup.probe(r.owner, r.deadline) == grainRunning {
+		if err != errNotSent && r.lookup.isRunning(r.owner, r.deadline) {
 			return nil, err // the grain has forwarded the message to an actor that has stopped
 		}
 		if err := r.sendToSuccessor(); err != nil {
