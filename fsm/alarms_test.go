@@ -89,9 +89,4 @@ func TestAlarm_Stored(t *testing.T) {
 	if got := slices.Collect(restored.Alarms()); len(got) != count || !slices.Equal(got, slices.Collect(v.Alarms())) {
 		t.Errorf("after a restore: got %d alarms, want the same %d", len(got), count)
 	}
-	for level := uint32(1); level < AlarmLevel; level++ {
-		if got := recode(t, v.AtLevel(level)); got.Cluster.FeatureLevel != level || got.Digest() != without.AtLevel(level).Digest() {
-			t.Errorf("got level %d with %d alarms, want level %d with none", got.Cluster.FeatureLevel, got.AlarmCount(), level)
-		}
-	}
 }

@@ -23,16 +23,6 @@ func TestBalanced_NeedsLevel(t *testing.T) {
 	}
 }
 
-func TestBalanced_OlderReaderGetsDefault(t *testing.T) {
-	a := newOfferApplier(t, BalanceLevel)
-	a.one(balanceCarts)
-	for level, want := range map[uint32]string{BalanceLevel: "balanced", BalanceLevel - 1: placement.StrategyDefault} {
-		if got := recode(t, a.m.Publish().AtLevel(level)).KindSettings("cart").Strategy; got != want {
-			t.Errorf("level %d: got %s, want %s", level, got, want)
-		}
-	}
-}
-
 // An offerer that counts its offers chooses in one old view as the machine does in the current state.
 // Neither chooses an excluded member, although those are the emptiest.
 func TestBalanced_OffersMatchMachine(t *testing.T) {

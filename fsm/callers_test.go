@@ -130,34 +130,18 @@ func TestCaller_Invalid(t *testing.T) {
 	}
 }
 
-// Without its callers, a state equals the one that the same commands give at level 1.
-func TestCaller_WithoutCallers(t *testing.T) {
-	run := func(level uint32, caller string) *snapshot.View {
-		a := newApplier(t)
-		a.announce("s1", CallerLevel)
-		a.one(Command{Body: &SetFeatureLevel{level}})
-		a.as(caller, 1, joinM1(), placement.Done)
-		a.as(caller, 2, joinM1(), placement.Done)
-		a.as(caller, 3, &Place{Identity: cart1}, placement.Done)
-		a.as(caller, 4, &Block{Subject: snapshot.Subject{Member: "m2"}, By: "note"}, placement.Done)
-		a.as(caller, 6, acquireIn(a.as(caller, 5, anySession(), placement.Done).Session, "job"), placement.Done)
-		return a.m.Publish()
-	}
-	v, want := run(CallerLevel, "ann"), run(1, "").Digest()
-	before := v.Digest()
-	if got := recode(t, v.WithoutCallers()).Digest(); got != want {
-		t.Errorf("digest %v, want %v", got, want)
-	}
-	if b, _ := recode(t, v).Block(snapshot.Subject{Member: "m2"}); b.Caller != "ann" || b.By != "note" || v.RecomputeDigest() != before {
-		t.Errorf("got block %+v, want caller ann, By note and an unchanged original", b)
+func TestCaller_Stored(t *testing.T) {
+	a := newApplier(t).reachCallerLevel()
+	a.as("ann", 4, &Block{Subject: snapshot.Subject{Member: "m2"}, By: "note"}, placement.Done)
+	if b, _ := recode(t, a.m.Publish()).Block(snapshot.Subject{Member: "m2"}); b.Caller != "ann" || b.By != "note" {
+		t.Errorf("got block %+v, want caller ann and By note", b)
 	}
 
-	a := newApplier(t).reachCallerLevel()
 	a.all([]Command{
 		{Caller: "ann", Request: snapshot.RequestID{1}, Body: anySession()},
 		{Caller: "bob", Request: snapshot.RequestID{1}, Body: anySession()},
 	})
-	if n := recode(t, recode(t, a.m.Publish()).WithoutCallers()).SessionCount(); n != 2 {
+	if n := recode(t, a.m.Publish()).SessionCount(); n != 2 {
 		t.Errorf("one request ID of two callers: %d sessions, want 2", n)
 	}
 }

@@ -64,9 +64,6 @@ func TestCordon_Stored(t *testing.T) {
 	if got := recode(t, v); got.Digest() != v.Digest() || !got.Incarnation(old).Cordoned {
 		t.Errorf("read back: got %+v, want it cordoned", got.Incarnation(old))
 	}
-	if got := recode(t, v.AtLevel(LifecycleLevel)).Roster.Find("old"); got.Cordoned || !v.Incarnation(old).Cordoned {
-		t.Errorf("got %+v at level 3 from %+v, want only the original cordoned", got, v.Incarnation(old))
-	}
 	e, uncordoned := snapshot.NewEditor(v), *v.Incarnation(old)
 	uncordoned.Cordoned = false
 	e.SetMember(&uncordoned)

@@ -107,9 +107,6 @@ func TestCrash_ByLevel(t *testing.T) {
 		if b, _ := v.Block(snapshot.Subject{Identity: cart}); len(owners) != tt.members || b.Until-b.Since != tt.backoffMs || v.Digest() != a.m.Publish().Digest() {
 			t.Errorf("got %d members and block %+v, want %+v", len(owners), b, tt)
 		}
-		if c, _ := v.AtLevel(LifecycleLevel).Crash(cart); c.Count != 7 || c.Member != "" {
-			t.Errorf("%+v: at level 3 got %+v, want 7 crashes and no member", tt, c)
-		}
 		if c := crash(placement.FailureCrashAfterWork, tt.afterWork); (c.Count == 1) != (tt.afterWork == placement.Done) {
 			t.Errorf("%+v: after useful work got %+v, want the count reset only at the finalized level", tt, c)
 		}

@@ -96,9 +96,6 @@ func TestSetHealth_Stored(t *testing.T) {
 	if got := recode(t, v); got.Digest() != v.Digest() || got.Incarnation(sick).Health("cart") != placement.Unhealthy {
 		t.Errorf("after decoding: got %+v, want it unhealthy and the same digest", got.Incarnation(sick))
 	}
-	if got := recode(t, v.AtLevel(CallerLevel)).Roster.Find("sick"); len(got.Unhealthy) > 0 || len(v.Incarnation(sick).Unhealthy) != 1 {
-		t.Errorf("at level 2: got %+v from %+v, want the mark only in the original", got, v.Incarnation(sick))
-	}
 	a.as("", 0, &Expire{sick}, placement.Done)
 	if got := recode(t, a.m.Publish()).Incarnation(sick); len(got.Unhealthy) > 0 {
 		t.Errorf("after its end: got %+v, want no health marks", got)

@@ -167,8 +167,8 @@ func TestKeep_Limit(t *testing.T) {
 	}
 }
 
-// A restore retains kept identities and minimums. A snapshot for an older reader has neither.
-func TestKeep_RestoreAndOlderLevel(t *testing.T) {
+// A restore retains kept identities and minimums.
+func TestKeep_Restore(t *testing.T) {
 	a := newLifecycleApplier(t)
 	a.one(Command{Body: &Place{Identity: cart1, Keep: true}})
 	a.one(Command{Body: &SetKind{Kind: "room", Settings: placement.KindSettings{MinMembers: 2}}})
@@ -178,8 +178,5 @@ func TestKeep_RestoreAndOlderLevel(t *testing.T) {
 	}
 	if v := recode(t, restored); v.KeptCount() != 1 || !v.AwaitsMembers("room") || v.KindSettings("room").MinMembers != 2 {
 		t.Errorf("restored: got %d kept and settings %+v, want 1 and a minimum of 2 that is awaited", v.KeptCount(), v.KindSettings("room"))
-	}
-	if v := recode(t, restored.AtLevel(CallerLevel)); v.KeptCount() != 0 || v.AwaitsMembers("room") || v.KindSettings("room") != v.KindSettings("cart") {
-		t.Errorf("at level 2: got %d kept and settings %+v, want 0 and the defaults", v.KeptCount(), v.KindSettings("room"))
 	}
 }

@@ -67,7 +67,6 @@ func TestSetRebalancer(t *testing.T) {
 		}
 	}
 	check(m.Publish(), placement.RebalancerSettings{Paused: true, Rate: 9, AtOnce: 2, Within: 3, HoldBackMs: 400}, "cart")
-	check(m.Publish().AtLevel(CallerLevel), placement.RebalancerSettings{})
 	do(commands[1].Body, placement.Done)
 	do(commands[3].Body, placement.Done)
 	check(m.Publish(), placement.RebalancerSettings{Rate: 9, AtOnce: 2, Within: 3})

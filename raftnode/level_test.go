@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/mtls"
@@ -164,8 +163,9 @@ func TestLevel_FirstUse(t *testing.T) {
 
 // A restore may be the way back to an older version.
 func TestLevel_RestoreKeepsLevel(t *testing.T) {
-	withLevels(t, 0, 0, 0, func(t *testing.T, c *mixedCluster) {
-		c.Restore(c.Save().AtLevel(1))
+	withLevels(t, 1, 1, 1, func(t *testing.T, c *mixedCluster) {
+		c.restartAt(fsm.FeatureLevel, c.Servers...)
+		c.Restore(c.Save())
 		c.settle()
 		if s := c.wantLevel("after the restore", 1); len(s.Servers) != 3 {
 			t.Errorf("got %d servers, want 3", len(s.Servers))
@@ -208,33 +208,6 @@ func TestLevel_OldServer(t *testing.T) {
 		wantStop("as a new server", c.Add("s4"))
 		if s := nodetest.Status(t, c.Cluster, s3); len(s.Servers) != 4 || c.Logged(`too old for the cluster: server=s4`) != 1 {
 			t.Errorf("got %v, want a logged rejection of s4, and s4 as a server once it is upgraded", s.Servers)
-		}
-	})
-}
-
-func TestLevel_OldLeader(t *testing.T) {
-	withLevels(t, 1, fsm.FeatureLevel, fsm.FeatureLevel, func(t *testing.T, c *mixedCluster) {
-		follower := c.Dial("client", c.Servers[1])
-		nodetest.Must(apiv1.NewClusterClient(follower).TransferLeadership(t.Context(), &apiv1.TransferLeadershipRequest{To: "s1"}))
-		c.settle()
-		for _, tt := range []struct {
-			method string
-			req    proto.Message
-		}{
-			{apiv1.Placements_Place_FullMethodName, &apiv1.PlaceRequest{Kind: "cart", Key: "1", Keep: true}},
-			{apiv1.Placements_BatchPlace_FullMethodName, &apiv1.BatchPlaceRequest{Identities: []*apiv1.Identity{{Kind: "cart", Key: "1"}}, Keep: true}},
-			{apiv1.Kinds_SetKind_FullMethodName, &apiv1.SetKindRequest{Name: "cart", Attempts: 2, Rebalance: new(true)}},
-			{apiv1.Kinds_SetKind_FullMethodName, &apiv1.SetKindRequest{Name: "cart", Attempts: 2, MinMembers: new(uint32(2))}},
-			{apiv1.Kinds_SetKind_FullMethodName, &apiv1.SetKindRequest{Name: "cart", Attempts: 2, RebalanceBy: "requests"}},
-			{apiv1.Members_ListMembers_FullMethodName, &apiv1.ListMembersRequest{PageToken: "a~1"}},
-			{apiv1.Rebalancer_GetRebalancer_FullMethodName, &apiv1.GetRebalancerRequest{}},
-			{apiv1.Cluster_FinalizeUpgrade_FullMethodName, &apiv1.FinalizeUpgradeRequest{}},
-		} {
-			err := follower.Invoke(t.Context(), tt.method, tt.req, &emptypb.Empty{})
-			nodetest.WantReason(t, fmt.Sprint(tt.method, " ", tt.req), err, apiv1.ReasonUnsupportedVersion, "leader s1 is too old")
-		}
-		if _, err := apiv1.NewKindsClient(follower).SetKind(t.Context(), &apiv1.SetKindRequest{Name: "cart", Attempts: 2, Rebalance: new(false)}); err != nil {
-			t.Errorf("a request that the old leader satisfies: %v", err)
 		}
 	})
 }

@@ -97,14 +97,6 @@ func TestRebalancer_RequestsNeedLevel(t *testing.T) {
 		nodetest.Must(c.finalize())
 		wantSet(lookupclient.KindUpdate{RebalanceBy: " Requests"}, placement.RebalanceByRequests)
 		wantSet(lookupclient.KindUpdate{Rebalance: new(false)}, placement.RebalanceByRequests)
-		if got := c.Save().AtLevel(old).KindSettings("cart").RebalanceBy; got != "" {
-			t.Errorf("got %q for an older reader, want the default", got)
-		}
-		backup := nodetest.Must(apiv1.NewSnapshotsClient(c.Dial("backup", c.Leader(nil))).Save(t.Context(), &apiv1.SaveRequest{FeatureLevel: old}))
-		nodetest.Must(backup.Recv())
-		if n := c.Logged("omits .* rebalancing by requests"); n != 1 {
-			t.Errorf("got %d warnings about an older backup, want 1", n)
-		}
 		wantSet(lookupclient.KindUpdate{RebalanceBy: placement.RebalanceByIdentities}, "")
 	})
 }

@@ -110,9 +110,9 @@ func (c *ownerCluster) join(client *lookupclient.Client) (*lookupclient.Member, 
 	}})
 }
 
-func (c *ownerCluster) save(level uint32) *snapshot.View {
+func (c *ownerCluster) save() *snapshot.View {
 	c.t.Helper()
-	stream, err := apiv1.NewSnapshotsClient(c.as("admin", c.Leader(nil)).Conn()).Save(c.ctx, &apiv1.SaveRequest{FeatureLevel: level})
+	stream, err := apiv1.NewSnapshotsClient(c.as("admin", c.Leader(nil)).Conn()).Save(c.ctx, &apiv1.SaveRequest{})
 	c.check(err)
 	var file bytes.Buffer
 	for {
@@ -169,16 +169,13 @@ func TestOwnership_Session(t *testing.T) {
 		time.Sleep(time.Second)
 		verify("after a failover")
 
-		if v := c.save(0); v.Cluster.FeatureLevel != 1 || v.SessionCount() != 1 {
-			t.Errorf("a client of level 1 got level %d with %d sessions, want 1 and 1", v.Cluster.FeatureLevel, v.SessionCount())
-		}
 		old.Start()
-		c.RestoreKeepingLocks(c.save(fsm.FeatureLevel))
+		c.RestoreKeepingLocks(c.save())
 		time.Sleep(30 * time.Second)
 		verify("after a restore")
 
 		// Only an operator may end the wait for the old cluster's holders.
-		name, wait, _ := fsm.FormerHolders(c.save(fsm.FeatureLevel))
+		name, wait, _ := fsm.FormerHolders(c.save())
 		bob := c.as("bob", c.Leader(nil)).Conn()
 		_, closeErr := apiv1.NewSessionsClient(bob).CloseSession(c.ctx, &apiv1.CloseSessionRequest{Session: uint64(wait.Session)})
 		_, err = apiv1.NewLocksClient(bob).ReleaseLock(c.ctx, &apiv1.ReleaseLockRequest{Name: name, Session: uint64(wait.Session)})
@@ -298,7 +295,7 @@ func TestOwnership_Upgrade(t *testing.T) {
 	withOwners(t, levels, func(t *testing.T, c *ownerCluster) {
 		ann := c.as("ann", c.Servers...)
 		before := c.openSession(ann)
-		if level := c.save(fsm.FeatureLevel).Cluster.FeatureLevel; before.Caller != "" || level != 1 {
+		if level := c.save().Cluster.FeatureLevel; before.Caller != "" || level != 1 {
 			t.Errorf("with an old server: level %d, session %v, want level 1 and no caller", level, before)
 		}
 		delete(levels, "s3")
