@@ -83,7 +83,7 @@ func (t *activationTable) onStartAborted(a *Activation, err error) {
 		t.reject(keyOf(a), ErrLeaving)
 	case errors.Is(err, ErrNoSuchIdentity):
 		t.notifyWaiters(a.Identity, activationResult{err: fmt.Errorf("%v: %w", a.Identity, ErrNoSuchIdentity)})
-		t.endEpoch(keyOf(a), reports.Unknown, noSuchIdentity)
+		t.endEpoch(keyOf(a), reports.Unknown, ErrNoSuchIdentity.Error())
 	default:
 		t.notifyWaiters(a.Identity, activationResult{err: err})
 		a.kind.metrics.failed()

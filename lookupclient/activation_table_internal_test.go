@@ -280,13 +280,8 @@ func (h *tableModel) deliver(inOrder bool) bool {
 			p, w := take(h, &h.found, inOrder), make(chan activationResult, 1)
 			h.logf("request for epoch %d", p.Epoch)
 			h.waits = append(h.waits, w)
-			isRequest := h.rng.IntN(2) == 0
-			x := waiter{result: w}
-			if isRequest {
-				x.requestEpoch = p.Epoch
-			}
-			h.table.activateOnDemand(p.Placement, x, p.proof)
-			if isRequest && len(w) == 0 && h.table.reports.Ends(reports.Key{Identity: hosted, Epoch: p.Epoch}) {
+			h.table.activateOnDemand(p.Placement, waiter{w, p.Epoch}, p.proof)
+			if len(w) == 0 && h.table.reports.Ends(reports.Key{Identity: hosted, Epoch: p.Epoch}) {
 				h.t.Fatalf("a request waits for the outcome of a release:\n%s", strings.Join(h.log, "\n"))
 			}
 		})

@@ -3,7 +3,6 @@ package lookupclient
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -79,7 +78,7 @@ func (c *Client) Conn() *Conn { return c.conn }
 //
 // Close the client's members and sessions first. Otherwise a session is no longer renewed and loses
 // its locks when its lease expires. A member keeps following the cluster's activation orders, but
-// [Member.Activate] fails.
+// [Member.Do] cannot start an activation.
 func (c *Client) Close() error {
 	err := c.conn.Close()
 	if c.cache != nil {
@@ -322,16 +321,6 @@ func (c *Client) PlaceWith(ctx context.Context, id placement.Identity, o PlaceOp
 		h(p, created, err, time.Since(begin))
 	}
 	return p, created, err
-}
-
-// ensurePlaced is like Place, but places id again if the placement ends before Place returns.
-func (c *Client) ensurePlaced(ctx context.Context, id placement.Identity) (Placement, error) {
-	for {
-		p, _, err := c.Place(ctx, id)
-		if !errors.Is(err, ErrFenced) || ctx.Err() != nil {
-			return p, err
-		}
-	}
 }
 
 // PlaceAll places many identities, [BatchMax] per call, and returns the results in the order of

@@ -98,8 +98,8 @@ func (u *KindUpdate) request(name string) (req *apiv1.SetKindRequest, err error)
 // settings. Existing placements do not move. It is idempotent, so a program may call it at every
 // start. With TLS, it needs the operator role.
 //
-// SetKind returns [ErrInvalid], [ErrLimit], [ErrUnavailable] or [ErrOutcomeUnknown]. If a server is too old
-// for a setting, the [*Error] has the reason UNSUPPORTED_VERSION.
+// SetKind returns [ErrInvalid], [ErrLimit], [ErrUnavailable] or [ErrOutcomeUnknown]. If the cluster's
+// feature level is too low for a setting, the [*Error] has the reason UNSUPPORTED_VERSION.
 func (c *Client) SetKind(ctx context.Context, name string, u KindUpdate) (KindInfo, error) {
 	req, err := u.request(name)
 	if err != nil {

@@ -37,8 +37,7 @@ type MemberFilter struct {
 	Kind string
 	// Labels selects the members that have all of these labels, with equal values.
 	Labels map[string]string
-	// Cordons sets [MemberInfo.Cordoned], and makes a watch report its changes. A server that
-	// predates cordons rejects such a watch with [ErrInvalid].
+	// Cordons sets [MemberInfo.Cordoned], and makes a watch report its changes.
 	Cordons bool
 }
 

@@ -127,7 +127,7 @@
 // is safe. Each write carries a request ID, and is applied at most once however often it is sent.
 //
 // Errors that do not come from the cluster are not an *Error. These are [ErrClosed], a member's
-// [ErrOwnedElsewhere] and [ErrLeaseLost], the context error from a waiting Session.Acquire, and
+// [ErrLeaseLost], the context error from a waiting Session.Acquire, and
 // [*ReachError], which concerns the owner. Use [errors.Is] and [errors.As] to distinguish them.
 //
 // # Choosing a server

@@ -236,7 +236,7 @@ func (m *Member) activationFor(ctx context.Context, id placement.Identity, epoch
 	if epoch != 0 && p.Epoch != epoch {
 		return nil, m.wrongEpoch(id, p.Epoch, epoch)
 	}
-	a, err = m.activatePlacement(ctx, p, p.Epoch, proof)
+	a, err = m.activatePlacement(ctx, p, proof)
 	if errors.Is(err, ErrNoSuchIdentity) {
 		return nil, err
 	}
@@ -277,8 +277,8 @@ func (m *Member) lookUpOwnEpoch(ctx context.Context, id placement.Identity) (_ p
 	return 0, nil, errNotActive
 }
 
-// ErrOwnedElsewhere is returned by [Member.Activate] if another member owns the identity.
-var ErrOwnedElsewhere = errors.New("another member owns the identity")
+// errOwnedElsewhere is why a request fails if the cluster rejects its activation.
+var errOwnedElsewhere = errors.New("another member owns the identity")
 
 // Activation returns the activation that should serve an incoming request for id. epoch is the
 // [Placement.Epoch] that the requester sent; zero matches any epoch.
@@ -367,49 +367,15 @@ func (m *Member) wrongEpoch(id placement.Identity, actual, requested placement.E
 	return fmt.Errorf("%w: %v is active on %s under epoch %d, not %d", ErrGone, id, m.config.Name, actual, requested)
 }
 
-// Activate returns this member's activation of id, and starts one if there is none. Use it when a
-// request arrives for an identity whose kind is settled as soon as it is placed: the cluster sends
-// no activation orders for such kinds.
-//
-// If id has no owner, Activate places it. If its activation is stopping, Activate waits for that to
-// finish and places id again.
-//
-// Besides the errors of [Client.Place] and of ctx, it returns:
-//   - [ErrOwnedElsewhere] if another member owns id.
-//   - The error from [Kind.Activate], if that fails. The identity then has no owner.
-//   - [ErrLeaseLost] if the member's lease expires during the call.
-//   - [ErrLeaving] if the member is leaving.
-//   - [ErrClosed] if the member has stopped.
-//
-// Deprecated: Use [Client.Reach] to place id, and [Member.Do], which starts the activation. A
-// graceful stop does not wait for the callers of Activate, so their writes can be lost.
-func (m *Member) Activate(ctx context.Context, id placement.Identity) (*Activation, error) {
-	for m.ctx.Err() == nil {
-		p, err := m.client.ensurePlaced(ctx, id)
-		if err != nil {
-			return nil, err
-		}
-		if p.Member != m.config.Name {
-			return nil, ErrOwnedElsewhere
-		}
-		if a, err := m.activatePlacement(ctx, p, 0, nil); !errors.Is(err, errPlacementEnded) {
-			return a, err
-		}
-	}
-	return nil, ErrClosed
-}
-
 // errPlacementEnded indicates that the placement ended after it was looked up, so the identity can
 // be placed again.
 var errPlacementEnded = errors.New("the placement has ended")
 
 // activatePlacement returns the activation for a placement that names this member, and starts it if
-// necessary. See waiter for requestEpoch. proof may be nil.
-func (m *Member) activatePlacement(
-	ctx context.Context, p Placement, requestEpoch placement.Epoch, proof *leaderLookup,
-) (*Activation, error) {
+// necessary. proof may be nil.
+func (m *Member) activatePlacement(ctx context.Context, p Placement, proof *leaderLookup) (*Activation, error) {
 	w := make(chan activationResult, 1)
-	m.post(func() { m.table.activateOnDemand(p, waiter{w, requestEpoch}, proof) })
+	m.post(func() { m.table.activateOnDemand(p, waiter{w, p.Epoch}, proof) })
 	select {
 	case x := <-w:
 		return x.activation, x.err

@@ -203,7 +203,7 @@ func (l *memberLoop) handOverStep(now time.Time) {
 	}
 }
 
-// requestCordon sends Cordon until a leader accepts it. A later leader may be newer than this one.
+// requestCordon sends Cordon until a leader accepts it. An upgrade may be finalized meanwhile.
 func (l *memberLoop) requestCordon(now time.Time) {
 	g := l.linger
 	if g.cordoned || l.stream == nil {
@@ -214,7 +214,7 @@ func (l *memberLoop) requestCordon(now time.Time) {
 	}
 	l.stream.SendPeriodically("cordon", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Cordon{Cordon: &apiv1.Cordon{}}})
 	if now.Sub(g.requested) >= 2*leaderdial.ResendInterval {
-		l.warnNotCordoned("leader " + l.stream.Server + " does not respond to the request; it may be too old")
+		l.warnNotCordoned("leader " + l.stream.Server + " does not respond to the request")
 	}
 }
 

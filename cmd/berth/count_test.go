@@ -11,14 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/emptypb"
-
 	"github.com/berth/berth/internal/testing/testseed"
-	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
 // sumCSV adds up the column count, or else the rows, for each combination of values in the given columns.
@@ -45,37 +38,10 @@ func sumCSV(t *testing.T, result queryResult, columns []string) map[string]int {
 	return sums
 }
 
-// withoutCount returns the configuration of a server that forwards lists to conn, and lacks all other
-// calls, as release 0.8.0 lacks Count.
-func withoutCount(t *testing.T, conn grpc.ClientConnInterface) lookupclient.Config {
-	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
-		method, _ := grpc.MethodFromServerStream(stream)
-		if !strings.Contains(method, "/List") {
-			return status.Error(codes.Unimplemented, "unknown method")
-		}
-		var req, resp emptypb.Empty // they retain all fields as unknown ones
-		if err := stream.RecvMsg(&req); err != nil {
-			return err
-		}
-		if err := conn.Invoke(t.Context(), method, &req, &resp); err != nil {
-			return err
-		}
-		return stream.SendMsg(&resp)
-	}))
-	network := raftnodetest.NewNetwork()
-	l, err := network.Host("old").Listen("old:7420")
-	if err != nil {
-		t.Fatal(err)
-	}
-	go func() { _ = server.Serve(l) }() // returns after Stop
-	t.Cleanup(server.Stop)
-	return lookupclient.Config{Servers: []string{"old:7420"}, Dial: network.Host("client").Dial}
-}
-
 func TestCount_EqualsList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := randomCluster(t, rand.New(rand.NewPCG(testseed.Get(t), 0)))
-		current, old := c.Config("cli"), withoutCount(t, c.Client().Conn())
+		current := c.Config("cli")
 		for _, filter := range []string{"", "room", "--member m1", "--prefix 1", "--phase settled", "--unsettled", "--kept"} {
 			listed := query(t, current, "list --all -o csv "+filter)
 			for _, by := range []string{"", "kind,member", "phase"} {
@@ -83,9 +49,6 @@ func TestCount_EqualsList(t *testing.T) {
 				counted := query(t, current, line)
 				if got, want := sumCSV(t, counted, columns), sumCSV(t, listed, columns); !maps.Equal(got, want) {
 					t.Errorf("%s: got %v, want %v", line, got, want)
-				}
-				if got := query(t, old, line); got != counted {
-					t.Errorf("%s on an old server:\ngot  %+v\nwant %+v", line, got, counted)
 				}
 			}
 		}

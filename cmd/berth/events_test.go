@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -252,7 +250,7 @@ func TestEvents_UnusableFile(t *testing.T) {
 		for _, s := range l.Servers {
 			s.Kill()
 		}
-		l.must(os.WriteFile(path(0), outdated, 0o600)) // as after a rollback to a version that ignores the file
+		l.must(os.WriteFile(path(0), outdated, 0o600))
 		l.must(os.WriteFile(path(2), outdated[:len(outdated)/2], 0o600))
 		l.restart(l.Servers...)
 		l.expect("watch --since 1 --server s2:7420", 1, "INDEX_COMPACTED") // it has taken its snapshots
@@ -272,22 +270,6 @@ func TestEvents_AfterRestore(t *testing.T) {
 		l.expect("events --since 5s"+allServers, 0, "!warning")
 		l.expect("events --since "+time.Now().Format(time.RFC3339)+allServers, 0, "!warning")
 	})
-}
-
-// oldCluster is a server without ListEvents.
-type oldCluster struct {
-	apiv1.UnimplementedClusterServer
-}
-
-func (oldCluster) ServerStatus(context.Context, *apiv1.ServerStatusRequest) (*apiv1.ServerStatusResponse, error) {
-	return &apiv1.ServerStatusResponse{}, nil
-}
-
-func TestEvents_AllServersAreOld(t *testing.T) {
-	status, _, stderr := runAgainst(t, func(s *grpc.Server) { apiv1.RegisterClusterServer(s, oldCluster{}) }, "events")
-	if status == 0 || !strings.Contains(stderr, "UNSUPPORTED_VERSION") {
-		t.Errorf("got the status %d and %q, want UNSUPPORTED_VERSION", status, stderr)
-	}
 }
 
 func TestStatusAdvice_OverdueAlarm(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -110,30 +109,6 @@ func TestStatusAdvice_NamesServerThatMustReturn(t *testing.T) {
 		l.Servers[2].Start()
 		time.Sleep(5 * time.Second)
 		l.expect("status --server s2:7420", 8, "s2 counts 4 voters, and must reach 1 more for an election; it cannot reach s1, s4")
-	})
-}
-
-func TestStatusAdvice_OldServerMissedPromotion(t *testing.T) {
-	var denies atomic.Bool // s3 grants no pre-vote, like 0.6.0 after it has missed a promotion
-	change := func(c *raftnode.Config) {
-		c.Seams.Intercept = func(to, message string, _ bool) error {
-			if denies.Load() && to == "s3" && message == "prevote" {
-				return errors.New("denied")
-			}
-			return nil
-		}
-	}
-	withStatusLab(t, change, func(l *statusLab) {
-		l.Servers[2].Kill()
-		l.Add("s4").Start()
-		time.Sleep(5 * time.Second)
-		l.expect("server remove s2 --server s1:7420", 0)
-		l.Servers[0].Kill()
-		l.Servers[1].Kill()
-		denies.Store(true)
-		l.Servers[2].Start()
-		time.Sleep(5 * time.Second)
-		l.expect("status --server s4:7420", 4, "NO LEADER", "missed a change; start s1", "upgrade any server", "!restore")
 	})
 }
 

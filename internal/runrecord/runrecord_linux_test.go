@@ -258,11 +258,11 @@ func TestDeclarePredecessors(t *testing.T) {
 func TestReaper(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		for _, name := range []placement.MemberID{"dead", "agent", "connected", "denied", "upgraded", "upgraded"} {
+		for _, name := range []placement.MemberID{"dead", "agent", "connected", "denied", "retried"} {
 			f.writeDead(Record{"c", name, 1, name == "agent"})
 		}
-		var upgraded atomic.Bool
-		time.AfterFunc(time.Second, func() { upgraded.Store(true) })
+		var recovered atomic.Bool
+		time.AfterFunc(time.Second, func() { recovered.Store(true) })
 		reaper := &Reaper{Dir: f.dir, Declare: func(ctx context.Context, _ string, name placement.MemberID, _ placement.Incarnation) error {
 			switch {
 			case name == "connected": // must not hold up the others
@@ -270,15 +270,15 @@ func TestReaper(t *testing.T) {
 				return ctx.Err()
 			case name == "denied":
 				return errors.New("denied")
-			case name == "upgraded" && !upgraded.Load():
-				return errors.ErrUnsupported
+			case name == "retried" && !recovered.Load():
+				return errors.New("not yet")
 			}
 			return nil
 		}}
 		ctx, cancel := context.WithTimeout(t.Context(), retryInterval+time.Second)
 		defer cancel()
 		reaper.run(ctx, cannotWatch)
-		for text, want := range map[string]int{"member=dead": 1, "member=agent": 0, "member=upgraded": 2, "error=denied": 1, "WARN": 2} {
+		for text, want := range map[string]int{"member=dead": 1, "member=agent": 0, "member=retried": 1, "error=denied": 1, "WARN": 2} {
 			f.wantLogged(text, want)
 		}
 		f.wantDead("afterwards", 3)

@@ -2165,7 +2165,7 @@ func (x *LookupResult) GetError() *Error {
 type Retry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A ULID or a UUID that identifies the request across attempts. If empty, the server generates
-	// one. A leader that predates UUIDs rejects them with INVALID_ARGUMENT.
+	// one.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Set on every attempt but the first.
 	Again bool `protobuf:"varint,2,opt,name=again,proto3" json:"again,omitempty"`
@@ -2397,8 +2397,7 @@ type PlaceResponse struct {
 	// Whether this call made the placement.
 	Created bool  `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
 	Read    *Read `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
-	// Acknowledges the request's keep. A leader that predates that field ignores it, and leaves this
-	// one unset.
+	// Acknowledges the request's keep.
 	Kept          bool `protobuf:"varint,50,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4299,7 +4298,7 @@ type ListMembersResponse struct {
 	// If the request has a name, the addresses of the listed incarnations that have a stream to the
 	// leader.
 	ConnectedAddresses []string `protobuf:"bytes,5,rep,name=connected_addresses,json=connectedAddresses,proto3" json:"connected_addresses,omitempty"`
-	// The name in the request. A server of release 0.2.0 or earlier ignores it, and leaves this empty.
+	// The name in the request.
 	Name          string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4383,8 +4382,7 @@ type DrainMemberRequest struct {
 	// Stop draining and accept new placements again.
 	Off   bool   `protobuf:"varint,2,opt,name=off,proto3" json:"off,omitempty"`
 	Retry *Retry `protobuf:"bytes,3,opt,name=retry,proto3" json:"retry,omitempty"`
-	// If set, the call fails with MEMBER_EXPIRED unless this is the member's current incarnation. A
-	// server of release 0.10.0 or earlier ignores it, so check the incarnation in the response.
+	// If set, the call fails with MEMBER_EXPIRED unless this is the member's current incarnation.
 	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The maximum number of placements released per second. Zero means as fast as the member can. The
 	// rate of the most recent call applies.
@@ -6323,8 +6321,7 @@ type KindBalance struct {
 	RebalanceBy string `protobuf:"bytes,7,opt,name=rebalance_by,json=rebalanceBy,proto3" json:"rebalance_by,omitempty"`
 	// At most 10, busiest first.
 	BusyKeys []*KindBalance_BusyKey `protobuf:"bytes,8,rep,name=busy_keys,json=busyKeys,proto3" json:"busy_keys,omitempty"`
-	// The first 100 members that report no requests, sorted by name. Members up to 0.8.0 are too old
-	// for that. Nothing moves to or from them.
+	// The first 100 members that report no requests, sorted by name. Nothing moves to or from them.
 	NotReporting []string `protobuf:"bytes,9,rep,name=not_reporting,json=notReporting,proto3" json:"not_reporting,omitempty"`
 	// The first 100 members that are below their share, and whose rate did not rise with the keys that
 	// they last got, sorted by name. They may be slow or unreachable, so they get no more for now.
@@ -8155,7 +8152,7 @@ type ListLocksRequest struct {
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token of the previous response. Each page may come from a different state.
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// A prefix of the names. Empty matches all. A leader of release 0.2.0 or older ignores it.
+	// A prefix of the names. Empty matches all.
 	Prefix string `protobuf:"bytes,50,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// STALE reads the state of the server that is called, which needs no majority and may be old.
 	// The response then omits what only the leader knows, such as remaining times.
@@ -8992,7 +8989,7 @@ func (x *KindRequests) GetSecretKeys() bool {
 type Confirm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Held  []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
-	// The leader may list the items that it accepts in Outcome.accepted. Servers up to 0.2.0 ignore this.
+	// The leader may list the items that it accepts in Outcome.accepted.
 	NoncesSuffice bool `protobuf:"varint,2,opt,name=nonces_suffice,json=noncesSuffice,proto3" json:"nonces_suffice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9403,8 +9400,8 @@ func (x *Started) GetHeld() []*Held {
 }
 
 // Overflow lists activations that the member has started out of order and beyond its limit, because
-// the running ones may be waiting for them. The leader treats it like Started, which servers of
-// 0.2.0 ignore.
+// the running ones may be waiting for them. The leader treats it like Started. Only members of
+// 0.13.0 send it.
 type Overflow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Held          []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
@@ -9827,13 +9824,12 @@ type Welcome struct {
 	Server      string                 `protobuf:"bytes,4,opt,name=server,proto3" json:"server,omitempty"`
 	Nonce       uint64                 `protobuf:"varint,5,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// The leader's term. If Cluster.WatchLeader reports a later one, the member should resume at the
-	// new leader. Zero if the leader is too old to send it.
+	// new leader.
 	Term uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	// The cluster's servers, so that a member with one address can leave that server before its first
-	// Alive. Unset if the leader is too old to send it.
+	// Alive.
 	Servers *Servers `protobuf:"bytes,7,opt,name=servers,proto3" json:"servers,omitempty"`
-	// The leader responds to AlarmReports, whatever the cluster's feature level. An older leader
-	// ignores them.
+	// Always true. Without it, a member of 0.13.0 sends no AlarmReports.
 	KnowsAlarms   bool `protobuf:"varint,60,opt,name=knows_alarms,json=knowsAlarms,proto3" json:"knows_alarms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10777,7 +10773,7 @@ func (x *Left) GetDraining() bool {
 }
 
 // Cordon asks the leader to place nothing more on the member, which keeps its placements. The
-// leader responds with Cordoned, unless it is too old.
+// leader responds with Cordoned.
 type Cordon struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -10921,8 +10917,7 @@ type StatusResponse struct {
 	KeptUnsettled uint32 `protobuf:"varint,51,opt,name=kept_unsettled,json=keptUnsettled,proto3" json:"kept_unsettled,omitempty"`
 	// What those are waiting for: the 16 largest groups, largest first.
 	KeptWaits []*KeptWait `protobuf:"bytes,12,rep,name=kept_waits,json=keptWaits,proto3" json:"kept_waits,omitempty"`
-	// The recovery generation, which each restore increases. Unset if the leader is too old to report
-	// it, and then so are the next four fields.
+	// The recovery generation, which each restore increases.
 	Generation *uint32 `protobuf:"varint,52,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
 	// Conditions that make requests fail or put data at risk. Unlike problems, they are no reason to
 	// delay the restart of a server.
@@ -10934,7 +10929,7 @@ type StatusResponse struct {
 	// The requests that failed on the reachable servers in the past five minutes: the 200 largest
 	// counts, largest first.
 	Failures []*RequestFailures `protobuf:"bytes,56,rep,name=failures,proto3" json:"failures,omitempty"`
-	// The cluster's feature level. Zero if the leader is too old to report it.
+	// The cluster's feature level.
 	FeatureLevel uint32 `protobuf:"varint,70,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// Set if some server supports a higher feature level than the cluster's.
 	PendingUpgrade *PendingUpgrade `protobuf:"bytes,71,opt,name=pending_upgrade,json=pendingUpgrade,proto3" json:"pending_upgrade,omitempty"`
@@ -11694,8 +11689,7 @@ type ServerInfo struct {
 	// The remaining time of its read lease. Unset if it has none; a server requests one on its first
 	// lookup.
 	ReadLease *durationpb.Duration `protobuf:"bytes,11,opt,name=read_lease,json=readLease,proto3" json:"read_lease,omitempty"`
-	// The highest feature level that the server supports. Zero if it has not registered, or if the
-	// leader is too old to report it.
+	// The highest feature level that the server supports. Zero if it has not registered.
 	FeatureLevel  uint32 `protobuf:"varint,70,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -11887,7 +11881,7 @@ type ServerStatusResponse struct {
 	// The state includes every change acknowledged at least this long ago. Unset if the server does
 	// not know.
 	Age *durationpb.Duration `protobuf:"bytes,19,opt,name=age,proto3" json:"age,omitempty"`
-	// The recovery generation. Unset if the server has no state yet, or is too old to report it.
+	// The recovery generation. Unset if the server has no state yet.
 	Generation *uint32 `protobuf:"varint,50,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
 	// With list_servers, the servers that this server knows, and whether they respond to it. It needs
 	// no leader.
@@ -11895,7 +11889,6 @@ type ServerStatusResponse struct {
 	// What keeps this server from forming or joining its cluster, each with the next step.
 	Problems []string `protobuf:"bytes,52,rep,name=problems,proto3" json:"problems,omitempty"`
 	// The settings that must be equal on all servers, by flag, as in the metric berth_setting_info.
-	// Empty if the server is too old to report them.
 	Settings      map[string]string `protobuf:"bytes,53,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -12621,14 +12614,14 @@ func (x *FinalizeUpgradeResponse) GetRead() *Read {
 
 type SaveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The highest feature level that the caller can read. Zero means 1. A snapshot for level 1 omits
-	// the authenticated callers, so its sessions and members belong to no caller after a restore.
+	// The highest feature level that the caller can read. Zero means any. The snapshot always has
+	// the whole state, so the call fails with UNSUPPORTED_VERSION if the cluster has a higher level.
 	FeatureLevel uint32 `protobuf:"varint,1,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// The server must not record a backup: the caller only examines the state, or will set `stored`
 	// in a second call.
 	Transient bool `protobuf:"varint,50,opt,name=transient,proto3" json:"transient,omitempty"`
 	// The caller has stored the snapshot of an earlier call. The server records a backup, and sends
-	// nothing. A server of 0.2.0 sends a snapshot instead.
+	// nothing.
 	Stored bool `protobuf:"varint,51,opt,name=stored,proto3" json:"stored,omitempty"`
 	// STALE reads the state of the server that is called, which needs no majority and may be old.
 	// The other levels are linearizable.

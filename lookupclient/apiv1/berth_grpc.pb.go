@@ -113,7 +113,7 @@ type PlacementsClient interface {
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 	// Count returns the number of placements that List would return, in total and by group, as of one
 	// log index. With a prefix, a phase, unsettled or a grouping by phase, the server scans its
-	// placements. Otherwise it reads its counters. A server of release 0.8.0 or earlier lacks this call.
+	// placements. Otherwise it reads its counters.
 	//
 	// Errors:
 	//   - INVALID_ARGUMENT if there would be more than 200,000 groups.
@@ -357,7 +357,7 @@ type PlacementsServer interface {
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	// Count returns the number of placements that List would return, in total and by group, as of one
 	// log index. With a prefix, a phase, unsettled or a grouping by phase, the server scans its
-	// placements. Otherwise it reads its counters. A server of release 0.8.0 or earlier lacks this call.
+	// placements. Otherwise it reads its counters.
 	//
 	// Errors:
 	//   - INVALID_ARGUMENT if there would be more than 200,000 groups.
@@ -1573,7 +1573,7 @@ type RebalancerClient interface {
 	// SetRebalancer pauses or resumes the rebalancer, or changes its settings. Settings that are unset
 	// in the request are unchanged.
 	//
-	// Errors: INVALID_ARGUMENT, UNSUPPORTED_VERSION if some server is too old, OUTCOME_UNKNOWN,
+	// Errors: INVALID_ARGUMENT, UNSUPPORTED_VERSION below feature level 3, OUTCOME_UNKNOWN,
 	// NO_LEADER, OVERLOADED.
 	SetRebalancer(ctx context.Context, in *SetRebalancerRequest, opts ...grpc.CallOption) (*SetRebalancerResponse, error)
 }
@@ -1620,7 +1620,7 @@ type RebalancerServer interface {
 	// SetRebalancer pauses or resumes the rebalancer, or changes its settings. Settings that are unset
 	// in the request are unchanged.
 	//
-	// Errors: INVALID_ARGUMENT, UNSUPPORTED_VERSION if some server is too old, OUTCOME_UNKNOWN,
+	// Errors: INVALID_ARGUMENT, UNSUPPORTED_VERSION below feature level 3, OUTCOME_UNKNOWN,
 	// NO_LEADER, OVERLOADED.
 	SetRebalancer(context.Context, *SetRebalancerRequest) (*SetRebalancerResponse, error)
 	mustEmbedUnimplementedRebalancerServer()
@@ -2861,7 +2861,7 @@ type PipelineClient interface {
 	// Exchange runs calls concurrently and returns one result for each, in any order.
 	//
 	// The server first sends a message without results. A client should make unary calls until it has
-	// received that message: an older server, or a proxy, may not support the stream.
+	// received that message: a proxy may not support the stream.
 	//
 	// If the stream ends with status OK, the server has not started any call that has no result. If it
 	// ends in any other way, the outcome of those calls is unknown.
@@ -2899,7 +2899,7 @@ type PipelineServer interface {
 	// Exchange runs calls concurrently and returns one result for each, in any order.
 	//
 	// The server first sends a message without results. A client should make unary calls until it has
-	// received that message: an older server, or a proxy, may not support the stream.
+	// received that message: a proxy may not support the stream.
 	//
 	// If the stream ends with status OK, the server has not started any call that has no result. If it
 	// ends in any other way, the outcome of those calls is unknown.

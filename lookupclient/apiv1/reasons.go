@@ -165,9 +165,9 @@ var reasons = []ReasonInfo{
 		"If the cluster was restored, restart clients and members, because their state belongs to the old cluster. " +
 			"Otherwise correct the address or --cluster."},
 	{ReasonUnsupportedVersion, codes.FailedPrecondition, false,
-		"A server's version, or the cluster's feature level, is too old for this request.",
+		"A server's version, or the cluster's feature level, is too old for this request. Or the caller is too old for the snapshot that it requests.",
 		"berth status shows each server's version and the feature level.",
-		"Finish upgrading the servers. If the error says so, then run berth upgrade finalize."},
+		"Finish upgrading the servers. If the error says so, then run berth upgrade finalize, or upgrade the caller."},
 	{ReasonUnauthenticated, codes.Unauthenticated, false,
 		"The caller's credentials are missing or invalid.",
 		"Check that the caller has a certificate from a CA that the server trusts.",

@@ -61,7 +61,7 @@ func (b *responseBody) Close() error {
 }
 
 // tunnel is an upgraded connection to an owner. It is closed after the placement has ended even if
-// it is in use, because a member of an earlier release leaves it open.
+// it is in use, because a frozen owner leaves it open.
 type tunnel struct {
 	io.ReadWriteCloser
 	owners  *route.Owners

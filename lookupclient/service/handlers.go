@@ -91,7 +91,7 @@ func removeUploads(req *http.Request) {
 // servePublic serves a request at Listen.
 func (h *splitHandlers) servePublic(w http.ResponseWriter, req *http.Request) {
 	// A public pattern may cover a peer's too. The router would then forward the request to the
-	// owner's peer port, where a process of 0.6.0 would take it for the call of a peer.
+	// owner's peer port, which also serves the peers' routes.
 	if h.isPeerRoute(req) {
 		http.NotFound(w, req)
 		return

@@ -4,43 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
-
-	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
-
-// oldServer has one member, and ignores the incarnation of a drain, like release 0.10.0.
-type oldServer struct {
-	apiv1.MembersClient
-	incarnation uint64
-	draining    bool
-}
-
-func (s *oldServer) DrainMember(_ context.Context, req *apiv1.DrainMemberRequest, _ ...grpc.CallOption) (*apiv1.DrainMemberResponse, error) {
-	changed := s.draining == req.Off
-	s.draining = !req.Off
-	return &apiv1.DrainMemberResponse{Changed: changed, Member: &apiv1.Member{Name: req.Name, Incarnation: s.incarnation}}, nil
-}
-
-func TestDrainIncarnation_OldServerKeepsReplacement(t *testing.T) {
-	for _, off := range []bool{false, true} {
-		for _, draining := range []bool{false, true} {
-			server := &oldServer{incarnation: 2, draining: draining}
-			cmd := &drainCmd{App: &cli.App{Err: io.Discard}, off: off}
-			resp, err := cmd.drainIncarnation(t.Context(), server, &apiv1.Member{Name: "m1", Incarnation: 1})
-			if err != nil || resp.Member != nil || server.draining != draining {
-				t.Errorf("off=%t: got %v, %v and draining=%t, want no member and draining=%t", off, resp, err, server.draining, draining)
-			}
-		}
-	}
-}
 
 func TestChangeMembers(t *testing.T) {
 	rejoined := &lookupclient.Error{Reason: apiv1.ReasonMemberExpired}

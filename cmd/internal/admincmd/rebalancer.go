@@ -218,7 +218,7 @@ func requestNotes(k *apiv1.KindBalance) (notes []string) {
 		notes = append(notes, fmt.Sprintf("%s has used up its budget of restarts, because its moves did not help for long", k.Name))
 	}
 	if len(k.NotReporting) > 0 {
-		notes = append(notes, fmt.Sprintf("%s moves nothing to or from members that are too old to report requests: %s",
+		notes = append(notes, fmt.Sprintf("%s moves nothing to or from members that report no requests: %s",
 			k.Name, strings.Join(k.NotReporting, ", ")))
 	}
 	return notes

@@ -24,7 +24,7 @@ func TestRebalancerTable_Requests(t *testing.T) {
 	}
 	for _, want := range []string{
 		`a +1 +1,234.6/s +7 +1,200.0/s`, `old +1 +- +9 +-`, `cart/42 alone fills a with 1,200.0/s`,
-		`a secret key of cart alone fills b`, `too old to report requests: old`,
+		`a secret key of cart alone fills b`, `report no requests: old`,
 	} {
 		if !regexp.MustCompile(want).MatchString(got.String()) {
 			t.Errorf("got\n%s\nwant a match for %q", &got, want)

@@ -245,7 +245,7 @@ func (cmd *saveCmd) reportStored(ctx context.Context, info *apiv1.SnapshotInfo) 
 	}
 	err := cmd.WithClient(func(c *lookupclient.Client) error {
 		ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
-		defer cancel() // also ends the snapshot that a server of 0.2.0 sends
+		defer cancel()
 		_, err := requestState(ctx, c, &apiv1.SaveRequest{Stored: true})
 		return err
 	})

@@ -99,11 +99,11 @@ func (p serverPoll) electionProblems() (list []string) {
 		case s.reachesMajority() && len(unaware) > 0:
 			// The lists do not show whether the others missed its promotion, or it missed its removal.
 			others := english.WordSeries(unaware, "and")
-			next := "unless " + name + " was removed, upgrade any server that runs 0.6.0 or older"
+			problem := fmt.Sprintf("%s is no voter according to %s, because a server has missed a change", name, others)
 			if len(down) > 0 {
-				next = "start " + english.WordSeries(down, "and") + ", or, " + next
+				problem += "; start " + english.WordSeries(down, "and")
 			}
-			list = append(list, fmt.Sprintf("%s is no voter according to %s, because a server has missed a change; %s", name, others, next))
+			list = append(list, problem)
 		case s.reachesMajority() && len(down) > 0 && slices.ContainsFunc(p, s.missedRemovalOf):
 			list = append(list, fmt.Sprintf("%s missed the removal of a server whose vote it may need; start %s",
 				name, english.WordSeries(down, "and")))

@@ -42,7 +42,7 @@ func TestServerPoll_UnreachableLeader(t *testing.T) {
 	}
 }
 
-// s1 failed while it removed s3. As a leader of 0.6.0, it had sent that entry to s3 before the commit.
+// s1 failed while it removed s3. Only s3 has that entry.
 func TestServerPoll_InterruptedRemoval(t *testing.T) {
 	servers := []*apiv1.ServerInfo{{Name: "s1"}, {Name: "s2", Reachable: true}, {Name: "s3", Reachable: true}}
 	p := serverPoll{

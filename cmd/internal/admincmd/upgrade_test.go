@@ -13,7 +13,6 @@ func TestUpgradeOutput(t *testing.T) {
 		return func(r *output.Rows) { printLevel(r, &apiv1.StatusResponse{FeatureLevel: level, PendingUpgrade: p}) }
 	}
 	for want, fill := range map[string]func(*output.Rows){
-		"":                  status(0, nil),
 		"feature level 4\n": status(4, nil),
 		"feature level 3 · berth upgrade finalize raises it to 4 and rules out a downgrade\n": status(3, &apiv1.PendingUpgrade{FeatureLevel: 4}),
 		"feature level 1 · level 4 waits for an upgrade of s3\nfinalizing would enable: a, b\n": status(1,

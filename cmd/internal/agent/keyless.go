@@ -23,7 +23,7 @@ import (
 
 // This file serves requests without a key. If its own service cannot take one, an agent forwards it to
 // the others, with the routing header "any;attempt=ID". They forward it again only as an offer, and
-// decline it by echoing the ID. An agent that predates this drops the header, and serves the request.
+// decline it by echoing the ID.
 
 const (
 	anyCopyPrefix    = "any;attempt="

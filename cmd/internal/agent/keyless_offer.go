@@ -17,7 +17,7 @@ import (
 // serve the request itself, so the agent that gets its request makes the offer.
 
 const (
-	// offerPrefix begins the attempt ID of an offer. To an older agent it is an ID like any other.
+	// offerPrefix begins the attempt ID of an offer.
 	offerPrefix = "offer-"
 	// offerPause is how long an agent makes no offer for a kind after all others have declined one.
 	// Otherwise each request in a full fleet would visit copiesMax agents.

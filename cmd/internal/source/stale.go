@@ -62,7 +62,7 @@ func (c *staleConn) Invoke(ctx context.Context, method string, req, reply any, o
 }
 
 func (c *staleConn) observe(r *apiv1.Read) {
-	if r.GetLevel() != apiv1.Level_STALE { // a server of 0.4.0 serves every list linearizably
+	if r.GetLevel() != apiv1.Level_STALE {
 		return
 	}
 	c.mu.Lock()

@@ -77,7 +77,7 @@ func (r *Reporter) remove(c *call) (found bool) {
 func (r *Reporter) step() {
 	delay := interval
 	if err := r.report(); err != nil {
-		delay = reportTimeout // there is no leader, or it is too old; the queue's timeout still applies
+		delay = reportTimeout // there is no leader; the queue's timeout still applies
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 )
 
 // withScriptedAlarm runs f with a confirmed activation, whose alarm callback stops it.
-func withScriptedAlarm(t *testing.T, knowsAlarms bool, f func(*testing.T, *leaderStream, *lookupclient.Activation)) {
+func withScriptedAlarm(t *testing.T, f func(*testing.T, *leaderStream, *lookupclient.Activation)) {
 	activations := make(chan *lookupclient.Activation, 1)
 	kind := lookupclient.Kind{
 		Activate: func(_ context.Context, a *lookupclient.Activation) error {
@@ -28,9 +28,7 @@ func withScriptedAlarm(t *testing.T, knowsAlarms bool, f func(*testing.T, *leade
 		if got := s.next().GetJoin().GetAlarmKinds(); len(got) != 1 {
 			t.Errorf("got the alarm kinds %q, want cart", got)
 		}
-		w := welcome(1)
-		w.GetWelcome().KnowsAlarms = knowsAlarms
-		s.send(w)
+		s.send(welcome(1))
 		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
 		s.send(outcome(s.next().GetConfirm().Held[0], true))
 		f(t, s, <-activations)
@@ -52,18 +50,8 @@ func alarmOutcome(r *apiv1.AlarmReport, reason apiv1.Reason) *apiv1.ToMember {
 	return &apiv1.ToMember{Message: &apiv1.ToMember_AlarmOutcomes{AlarmOutcomes: &apiv1.AlarmOutcomes{Outcomes: list}}}
 }
 
-func TestWakeBy_OldLeader(t *testing.T) {
-	withScriptedAlarm(t, false, func(t *testing.T, s *leaderStream, a *lookupclient.Activation) {
-		err := a.WakeBy(t.Context(), time.Now())
-		if e, ok := errors.AsType[*lookupclient.Error](err); !ok || e.Reason != apiv1.ReasonUnsupportedVersion {
-			t.Errorf("got %v, want UNSUPPORTED_VERSION", err)
-		}
-		s.wantNoMessage()
-	})
-}
-
 func TestWakeBy_CommitsOnce(t *testing.T) {
-	withScriptedAlarm(t, true, func(t *testing.T, s *leaderStream, a *lookupclient.Activation) {
+	withScriptedAlarm(t, func(t *testing.T, s *leaderStream, a *lookupclient.Activation) {
 		at, result := time.Now().Add(time.Microsecond), make(chan error)
 		for _, step := range []struct {
 			reason apiv1.Reason
@@ -85,7 +73,7 @@ func TestWakeBy_CommitsOnce(t *testing.T) {
 
 // The leader drops the result of a callback. The member repeats it, and releases only afterwards.
 func TestAlarm_ReleaseWaitsForResult(t *testing.T) {
-	withScriptedAlarm(t, true, func(t *testing.T, s *leaderStream, _ *lookupclient.Activation) {
+	withScriptedAlarm(t, func(t *testing.T, s *leaderStream, _ *lookupclient.Activation) {
 		orders := []*apiv1.AlarmOrder{{Held: &apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}, Version: 9}}
 		s.send(&apiv1.ToMember{Message: &apiv1.ToMember_AlarmOrders{AlarmOrders: &apiv1.AlarmOrders{Orders: orders}}})
 		s.nextAlarmReport(apiv1.AlarmReport_END)

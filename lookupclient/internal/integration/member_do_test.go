@@ -435,7 +435,7 @@ func BenchmarkDo(b *testing.B) {
 
 func TestMember_BusiestKeys(t *testing.T) {
 	hostCarts(t, lookupclient.Kind{}, func(t *testing.T, h *cartHost) {
-		a, err := h.Activate(t.Context(), cart(1))
+		a, err := reachLocally(t.Context(), h.client, h.Member, cart(1))
 		for i := 0; err == nil && i < 3000; i++ {
 			err = h.Do(t.Context(), a.Identity, a.Epoch, func(context.Context, *lookupclient.Activation) error { return nil })
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,6 +22,24 @@ func setSettleOnPlace(t *testing.T, c *lookupclient.Client) {
 	if _, err := apiv1.NewKindsClient(c.Conn()).SetKind(t.Context(), &apiv1.SetKindRequest{Name: "cart", Settle: "on-place", Strategy: "random-by-index"}); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// request sends m a request for id under any epoch, and returns the activation that has served it.
+func request(ctx context.Context, m *lookupclient.Member, id placement.Identity) (served *lookupclient.Activation, err error) {
+	err = m.Do(ctx, id, 0, func(_ context.Context, a *lookupclient.Activation) error {
+		served = a
+		return nil
+	})
+	return served, err
+}
+
+// reachLocally is like request, but places id as often as necessary. m must be the only member.
+func reachLocally(ctx context.Context, c *lookupclient.Client, m *lookupclient.Member, id placement.Identity) (served *lookupclient.Activation, err error) {
+	err = c.Reach(ctx, id, func(ctx context.Context, _ lookupclient.Placement) (err error) {
+		served, err = request(ctx, m, id)
+		return err
+	})
+	return served, err
 }
 
 // A removal races with the owner's first use of an identity. In either order, no member acts on a
@@ -44,8 +63,8 @@ func TestActivate_RacesWithRemove(t *testing.T) {
 			wait := time.Duration(rng.Int64N(int64(4 * time.Millisecond)))
 			go func() {
 				time.Sleep(wait)
-				a, err := members[p.Member].Activate(t.Context(), cart(i))
-				if err != nil && !errors.Is(err, lookupclient.ErrOwnedElsewhere) {
+				a, err := request(t.Context(), members[p.Member], cart(i))
+				if err != nil && !errors.Is(err, lookupclient.ErrGone) {
 					t.Errorf("activate: %v", err)
 				}
 				used <- a
@@ -60,8 +79,8 @@ func TestActivate_RacesWithRemove(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if a, err := members[q.Member].Activate(t.Context(), cart(i)); err != nil || a.Epoch != q.Epoch {
-				t.Fatalf("Activate of the next owner = %+v, %v; want epoch %d", a, err, q.Epoch)
+			if a, err := request(t.Context(), members[q.Member], cart(i)); err != nil || a.Epoch != q.Epoch {
+				t.Fatalf("request to the next owner = %+v, %v; want epoch %d", a, err, q.Epoch)
 			}
 		}
 	})
@@ -77,10 +96,14 @@ func TestActivate_DuringLeave(t *testing.T) {
 				return errors.New("the connection to the database was lost")
 			}}
 		})
-		setSettleOnPlace(t, w.client("client"))
+		c := w.client("client")
+		setSettleOnPlace(t, c)
+		if _, _, err := c.Place(t.Context(), cart(1)); err != nil {
+			t.Fatal(err)
+		}
 		left := make(chan error, 1)
 		time.AfterFunc(time.Second, func() { left <- a.Leave(context.Background()) })
-		if _, err := a.Activate(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrLeaving) && !errors.Is(err, lookupclient.ErrClosed) { // it may have left by now
+		if _, err := request(t.Context(), a, cart(1)); !errors.Is(err, lookupclient.ErrLeaving) && !errors.Is(err, lookupclient.ErrClosed) { // it may have left by now
 			t.Errorf("activate: %v, want ErrLeaving or ErrClosed", err)
 		}
 		if err := <-left; err != nil {
@@ -111,12 +134,12 @@ func TestActivate_AfterFailure(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := a.Activate(t.Context(), cart(1)); err == nil || err.Error() != "no disk" {
+		if _, err := request(t.Context(), a, cart(1)); err == nil || !strings.HasSuffix(err.Error(), "no disk") {
 			t.Fatalf("activate: %v, want the callback's error", err)
 		}
-		x, err := a.Activate(t.Context(), cart(1))
+		x, err := reachLocally(t.Context(), c, a, cart(1))
 		if err != nil || x.Epoch <= p.Epoch {
-			t.Fatalf("second Activate = %+v, %v; want an epoch after %d", x, err, p.Epoch)
+			t.Fatalf("second request = %+v, %v; want an epoch after %d", x, err, p.Epoch)
 		}
 		time.Sleep(time.Minute)
 		if q, err := c.Lookup(t.Context(), cart(1)); err != nil || q.Epoch != x.Epoch || x.Check() != nil {
@@ -125,7 +148,7 @@ func TestActivate_AfterFailure(t *testing.T) {
 	})
 }
 
-// If Activate is called while the activation is stopping, the identity is placed again after it has
+// If a request arrives while the activation is stopping, the identity is placed again after it has
 // stopped.
 func TestActivate_DuringStop(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
@@ -138,7 +161,7 @@ func TestActivate_DuringStop(t *testing.T) {
 		})
 		c := w.client("client")
 		setSettleOnPlace(t, c)
-		x, err := a.Activate(t.Context(), cart(1))
+		x, err := reachLocally(t.Context(), c, a, cart(1))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -147,9 +170,9 @@ func TestActivate_DuringStop(t *testing.T) {
 		<-x.Context().Done()
 		time.Sleep(500 * time.Millisecond)
 		begin := time.Now()
-		y, err := a.Activate(t.Context(), cart(1))
+		y, err := reachLocally(t.Context(), c, a, cart(1))
 		if took := time.Since(begin); err != nil || y.Epoch <= x.Epoch || y.Check() != nil || took > time.Second {
-			t.Errorf("second Activate = %+v, %v after %v; want a later epoch within 1s", y, err, took)
+			t.Errorf("second request = %+v, %v after %v; want a later epoch within 1s", y, err, took)
 		}
 		if err := <-removed; err != nil {
 			t.Errorf("remove: %v", err)
@@ -157,7 +180,7 @@ func TestActivate_DuringStop(t *testing.T) {
 	})
 }
 
-// Activate is called after the activation has ended on its own, while its release is in flight.
+// A request arrives after the activation has ended on its own, while its release is in flight.
 func TestActivate_DuringRelease(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		idle := make(chan struct{})
@@ -169,8 +192,9 @@ func TestActivate_DuringRelease(t *testing.T) {
 				}
 			}}
 		})
-		setSettleOnPlace(t, w.client("client"))
-		x, err := a.Activate(t.Context(), cart(1))
+		c := w.client("client")
+		setSettleOnPlace(t, c)
+		x, err := reachLocally(t.Context(), c, a, cart(1))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -180,13 +204,13 @@ func TestActivate_DuringRelease(t *testing.T) {
 		}
 		time.AfterFunc(10*time.Millisecond, func() { close(idle) })
 		begin := time.Now()
-		y, err := a.Activate(t.Context(), cart(1))
+		y, err := reachLocally(t.Context(), c, a, cart(1))
 		for err == nil && y == x && x.Check() == nil { // it had not ended yet
 			time.Sleep(time.Millisecond)
-			y, err = a.Activate(t.Context(), cart(1))
+			y, err = reachLocally(t.Context(), c, a, cart(1))
 		}
 		if took := time.Since(begin); err != nil || y.Epoch <= x.Epoch || took > time.Second {
-			t.Errorf("second Activate = %+v, %v after %v; want a later epoch within 1s", y, err, took)
+			t.Errorf("second request = %+v, %v after %v; want a later epoch within 1s", y, err, took)
 		}
 	})
 }

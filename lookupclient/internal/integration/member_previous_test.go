@@ -150,7 +150,7 @@ func TestDeclareStopped_AfterOutage(t *testing.T) {
 	}
 }
 
-// A leader of 0.2.0 never responds to the member's own declaration.
+// The leader never responds to the member's own declaration.
 func TestDeclareStopped_GivesUp(t *testing.T) {
 	withFakeLeader(t, lookupclient.Kind{}, func(t *testing.T, l *fakeLeader, _ func() *lookupclient.Member) {
 		l.accept(1).grantNoTime.Store(true)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
 
@@ -71,19 +70,4 @@ func TestNoSuchIdentity(t *testing.T) {
 			})
 		})
 	}
-}
-
-// An earlier leader sees a refusal, and lists it in NO_ELIGIBLE_MEMBER.
-func TestNoSuchIdentity_EarlierLeader(t *testing.T) {
-	kind := lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error { return lookupclient.ErrNoSuchIdentity }}
-	withFakeLeader(t, kind, func(t *testing.T, l *fakeLeader, _ func() *lookupclient.Member) {
-		s := l.accept(1)
-		s.send(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
-		f := s.next().GetFailed().Failures[0]
-		why := placement.Failure{Code: placement.FailureRefused, Text: f.Reason}
-		err := &lookupclient.Error{Reason: apiv1.ReasonNoEligibleMember, Metadata: map[string]string{"member.a": why.String()}}
-		if !f.Refused || !errors.Is(err, lookupclient.ErrNoSuchIdentity) || errors.Is(err, lookupclient.ErrNoMember) {
-			t.Errorf("got %v, want a refusal that a client takes for ErrNoSuchIdentity", f)
-		}
-	})
 }

@@ -184,7 +184,7 @@ func TestOutage_ReusedAddress(t *testing.T) {
 	}
 }
 
-// httputil.ReverseProxy, and so the agent of 0.3.0, clears the headers after a 1xx response.
+// httputil.ReverseProxy clears the headers after a 1xx response.
 func TestOutage_MarkOnInformationalResponse(t *testing.T) {
 	bubbleWith(t, 1, withLongLease, func(t *testing.T, w *world) {
 		owner, caller := w.app(appHosts[0]), w.gateway("caller")

@@ -52,10 +52,10 @@ func (s *Conns) Trusted(c Conn) bool {
 // Verify decides whether a response on c, which is not trusted, came from the target's member. If
 // so, it trusts c from now on.
 //
-// A mark proves it. A response without one comes from a member of an earlier release, from the
-// middleware of any member, or from another process. That process can have the address only if the
-// member is not running, so Verify then checks that with the cluster. While the cluster is
-// unavailable, only a mark counts, which may also be that of another response on c.
+// A mark proves it. A response without one comes from the member's middleware, or from another
+// process. That process can have the address only if the member is not running, so Verify then checks
+// that with the cluster. While the cluster is unavailable, only a mark counts, which may also be that
+// of another response on c.
 func (s *Conns) Verify(ctx context.Context, t Target, c Conn, marked bool) error {
 	for begin := time.Now(); !marked && !s.trustedSince(c) && s.absent(t); {
 		if time.Since(begin) >= reconnectTime {

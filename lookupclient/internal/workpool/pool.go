@@ -48,8 +48,8 @@ type Pool struct {
 
 // Task is one call. A worker calls both methods, and then goes on to other tasks.
 type Task interface {
-	// Run makes the call. overflow reports whether it exceeds the pool's limit.
-	Run(overflow bool)
+	// Run makes the call.
+	Run()
 	// Finish is called exactly once: after Run, even if that called runtime.Goexit, or instead of Run
 	// if the task was canceled.
 	Finish()
@@ -142,7 +142,7 @@ func (p *Pool) work() {
 	}()
 	for ; t != nil; t = p.next(t) {
 		if t.slot != slotCanceled { // it no longer changes
-			t.task.Run(t.slot == slotOverflow)
+			t.task.Run()
 		}
 		t.task.Finish()
 	}

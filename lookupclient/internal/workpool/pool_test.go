@@ -13,8 +13,8 @@ import (
 type recorder struct {
 	pool Pool
 
-	mu                      sync.Mutex
-	ran, overflow, finished []int
+	mu            sync.Mutex
+	ran, finished []int
 }
 
 type testTask struct {
@@ -49,11 +49,8 @@ func (r *recorder) check(t *testing.T, ran, finished []int) {
 	}
 }
 
-func (x *testTask) Run(overflow bool) {
+func (x *testTask) Run() {
 	x.recorder.record(&x.recorder.ran, x.n)
-	if overflow {
-		x.recorder.record(&x.recorder.overflow, x.n)
-	}
 	x.run()
 }
 
@@ -118,8 +115,5 @@ func TestPool_StallStartsNewest(t *testing.T) {
 		time.Sleep(stallFirst)
 		r.pool.CheckStall()
 		r.check(t, []int{0, 2}, nil)
-		if !slices.Equal(r.overflow, []int{2}) {
-			t.Errorf("overflow calls = %v, want [2]", r.overflow)
-		}
 	})
 }

@@ -28,20 +28,16 @@ func (p failingPeers) Invoke(context.Context, string, any, any, ...grpc.CallOpti
 	return status.Error(p.code, "failed")
 }
 
-// A follower has reported its progress, but not its readiness. Only its age excuses that.
+// A follower has reported its progress, but not its readiness.
 func TestHealth_ReadinessCallFails(t *testing.T) {
 	list := []*apiv1.ServerInfo{
 		{Name: "s1", Role: apiv1.Role_LEADER, Reachable: true, RaftAddress: "s1:7421"},
 		{Name: "s2", Role: apiv1.Role_FOLLOWER, Reachable: true, RaftAddress: "s2:7421"},
 	}
-	for code, want := range map[codes.Code]string{
-		codes.Unimplemented:    "",
-		codes.DeadlineExceeded: "s2 is not ready: the result of its checks did not arrive: failed",
-	} {
-		s := clusterService{Base: &serving.Base{Backend: failingPeers{code: code}, Ready: func(context.Context) error { return nil }}}
-		healthy, problems := assessHealth(list, s.checkReadiness(t.Context(), list))
-		if got := strings.Join(problems, "; "); !healthy || got != want {
-			t.Errorf("%v: got healthy = %t and the problems %q, want true and %q", code, healthy, got, want)
-		}
+	s := clusterService{Base: &serving.Base{Backend: failingPeers{code: codes.DeadlineExceeded}, Ready: func(context.Context) error { return nil }}}
+	healthy, problems := assessHealth(list, s.checkReadiness(t.Context(), list))
+	const want = "s2 is not ready: the result of its checks did not arrive: failed"
+	if got := strings.Join(problems, "; "); !healthy || got != want {
+		t.Errorf("got healthy = %t and the problems %q, want true and %q", healthy, got, want)
 	}
 }

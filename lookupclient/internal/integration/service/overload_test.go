@@ -165,7 +165,7 @@ func (x overload) measure(t *testing.T, times int, configure func(*service.Servi
 	return w
 }
 
-// usePlainLimit replaces MaxInFlight by that of release 0.8.0, which rejects only on arrival.
+// usePlainLimit replaces MaxInFlight by a limit that rejects only on arrival.
 func usePlainLimit(s *service.Service) {
 	slots := make(chan struct{}, s.MaxInFlight)
 	s.MaxInFlight = 0

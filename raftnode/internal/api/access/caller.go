@@ -38,7 +38,7 @@ type Caller struct {
 	// limit. It must not be modified.
 	Kinds []string
 	// Unknown means that another server made the call over TLS and named no caller. That server
-	// made the call for itself, or forwarded it and is too old to name callers.
+	// made the call for itself.
 	Unknown bool
 }
 

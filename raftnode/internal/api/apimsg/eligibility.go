@@ -31,9 +31,6 @@ func ExclusionReason(v *snapshot.View, m *placement.Member, kind string) string 
 }
 
 // ExcludedText describes an exclusion. The text follows the member's name in a message.
-//
-// Clients up to 0.2.0 match the prefix "is full", so it must not change, and no other text may start
-// with it or with a [placement.FailureCode].
 func ExcludedText(q *placement.Query, settings *placement.KindSettings, m *placement.Member, x placement.Exclusion) string {
 	switch x {
 	case placement.ExcludedByState:

@@ -53,7 +53,7 @@ func callerName(ctx context.Context) (string, error) {
 	c := access.CallerOf(ctx)
 	if c.Unknown {
 		return "", apimsg.Errorf(apiv1.ReasonUnsupportedVersion, nil,
-			"the server that forwarded the call is too old to name its caller; nothing was changed")
+			"the server that forwarded the call has not named its caller; nothing was changed")
 	}
 	return c.ID, nil
 }

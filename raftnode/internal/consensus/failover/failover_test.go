@@ -15,23 +15,20 @@ import (
 const ms = time.Millisecond
 
 func voter(name string, suspects bool, term, index uint64) Opinion {
-	return Opinion{Server: name, Suspects: suspects, LastTerm: term, LastIndex: index, Tests: true}
+	return Opinion{Server: name, Suspects: suspects, LastTerm: term, LastIndex: index}
 }
 
 func TestAgreeOnFailure(t *testing.T) {
-	own := Opinion{Server: "b", Tests: true, TestFailed: true}
+	own := Opinion{Server: "b", TestFailed: true}
 	for name, tt := range map[string]struct {
 		other Opinion
-		why   cause
 		want  bool
 	}{
-		"its test fails too":       {Opinion{Tests: true, TestFailed: true}, unreachable, true},
-		"it hears nothing":         {Opinion{Suspects: true}, unreachable, true},
-		"its test passes":          {Opinion{Tests: true}, stall, false},
-		"old, and may have a path": {Opinion{}, unreachable, false},
-		"old, and misses a stall":  {Opinion{}, stall, true},
+		"its test fails too": {Opinion{TestFailed: true}, true},
+		"it hears nothing":   {Opinion{Suspects: true}, true},
+		"its test passes":    {Opinion{}, false},
 	} {
-		if got := agreeOnFailure([]Opinion{own, tt.other}, 3, tt.why); got != tt.want {
+		if got := agreeOnFailure([]Opinion{own, tt.other}, 3); got != tt.want {
 			t.Errorf("%s: got %v, want %v", name, got, tt.want)
 		}
 	}
@@ -52,7 +49,7 @@ func TestChooseCandidate(t *testing.T) {
 		{"one voter does not respond", 5, []Opinion{voter("c", true, 2, 9), voter("b", true, 2, 9), voter("d", true, 2, 8)}, "b"},
 		{"one voter hears the leader", 5, []Opinion{voter("a", true, 2, 9), voter("b", true, 2, 9), voter("c", true, 2, 9), voter("d", false, 2, 9)}, ""},
 	} {
-		if got := chooseCandidate(tt.opinions, tt.voters, silence); got != tt.want {
+		if got := chooseCandidate(tt.opinions, tt.voters); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}
 	}

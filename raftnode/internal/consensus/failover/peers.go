@@ -15,8 +15,7 @@ import (
 type Peers interface {
 	// Opinion calls a server's [Detector.Opinion].
 	Opinion(ctx context.Context, server string, term uint64) (Opinion, error)
-	// TestLeader calls a server's [StallMeter.Measure], on the path of a relayed keepalive. It returns
-	// zero if the server responds that it is too old for the call.
+	// TestLeader calls a server's [StallMeter.Measure], on the path of a relayed keepalive.
 	TestLeader(ctx context.Context, server string) (stalled time.Duration, err error)
 	// Accepts reports whether a server accepts a new connection.
 	Accepts(ctx context.Context, server string) bool

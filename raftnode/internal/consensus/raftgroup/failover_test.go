@@ -16,7 +16,7 @@ import (
 
 // directPeers passes the failover calls to the other groups without a network.
 type directPeers struct {
-	groups sync.Map // by name; a missing server is too old to support the calls
+	groups sync.Map // by name; the calls to a missing server fail
 }
 
 var errUnsupported = errors.New("unsupported call")
@@ -51,7 +51,7 @@ func newFailoverCluster(t *testing.T) (*grouptest.Cluster, *directPeers) {
 	return grouptest.NewCluster(t, 3, grouptest.WithConfig(func(c *raftgroup.Config) { c.Peers = peers })), peers
 }
 
-func TestFailover_OldServersUseTimers(t *testing.T) {
+func TestFailover_TimersElectIfPollsFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newFailoverCluster(t)
 		defer c.Close()
@@ -111,45 +111,6 @@ func TestFailover_BusyFollowerDoesNotSuspect(t *testing.T) {
 			cancel()
 		}
 	})
-}
-
-// mixedPeers is one server's view of a cluster in which the server named old does not test its leader.
-type mixedPeers struct {
-	*directPeers
-	self string
-	old  *atomic.Value
-}
-
-func (p mixedPeers) Opinion(ctx context.Context, server string, term uint64) (detection.Opinion, error) {
-	o, err := p.directPeers.Opinion(ctx, server, term)
-	o.Tests = p.old.Load() != server
-	return o, err
-}
-
-func (p mixedPeers) TestLeader(ctx context.Context, server string) (time.Duration, error) {
-	if p.old.Load() == p.self {
-		return 0, nil
-	}
-	return p.directPeers.TestLeader(ctx, server)
-}
-
-func TestFailover_StalledLeaderWithOldFollower(t *testing.T) {
-	var old atomic.Value
-	peers := &directPeers{}
-	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
-		first := c.Leader(nil)
-		c.Agree()
-		peers.support(c.Nodes...)
-		followers := c.Others(first)
-		old.Store(followers[0].Name) // it would win a tie
-		c.Rules.Add(&grouptest.Rule{From: first.Name, Kinds: []raftgroup.Message{"append"}, Drop: true})
-		if _, err := first.Propose(grouptest.Join("m1")); err == nil {
-			t.Fatal("setup: the leader still commits")
-		}
-		if got, want := c.Leader(first).Name, followers[1].Name; got != want {
-			t.Errorf("got leader %s, want %s", got, want)
-		}
-	}, grouptest.WithConfig(func(c *raftgroup.Config) { c.Peers = mixedPeers{peers, c.Server, &old} }))
 }
 
 // hangingPeers is one server's view of a cluster in which the tests of the server named deaf hang.

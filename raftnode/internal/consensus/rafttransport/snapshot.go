@@ -157,7 +157,7 @@ func (t *Transport) AbandonStalledSnapshot() {
 }
 
 // errReceiving is the response to a heartbeat during a snapshot transfer. The sender recognizes it by
-// its text. To a sender of version 0.3.0 or older it is a failed heartbeat, which that expects.
+// its text.
 var errReceiving = errors.New("this server is receiving a snapshot")
 
 // respond responds to a heartbeat while Raft is receiving s, and reports whether it did. Any other

@@ -9,7 +9,7 @@ import (
 
 const (
 	// pauseAfterFailure is for how long no voter is asked after a poll has failed. Otherwise each
-	// lookup would first wait for voters that are silent, or too old to respond.
+	// lookup would first wait for voters that are silent.
 	pauseAfterFailure = 2 * time.Second
 	// rankInterval is how often a poll asks all voters at once, to find the quickest.
 	rankInterval = time.Second

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// silenceTTLs is after how many member TTLs without a first report a member counts as too old.
+	// silenceTTLs is after how many member TTLs without a first report a member counts as not reporting.
 	silenceTTLs = 2
 	// plannedMax bounds the moves of a round, which are held in memory.
 	plannedMax = 1 << 14

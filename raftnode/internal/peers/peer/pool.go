@@ -136,8 +136,7 @@ func (p *Pool) ForwardingConn(server string) (grpc.ClientConnInterface, error) {
 	return forwarder{conn, p, server}, nil
 }
 
-// Term returns the term that a server reports for a term probe. It returns zero if the call fails,
-// as it does with a server that predates probes.
+// Term returns the term that a server reports for a term probe. It returns zero if the call fails.
 func (p *Pool) Term(ctx context.Context, server string) uint64 {
 	conn, err := p.Conn(server)
 	if err != nil {

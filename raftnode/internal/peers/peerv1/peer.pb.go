@@ -25,7 +25,7 @@ const (
 
 type ReadIndexRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The reads are lookups, so a term probe may replace the log entry. An older leader ignores this.
+	// The reads are lookups, so a term probe may replace the log entry.
 	MayProbe bool `protobuf:"varint,1,opt,name=may_probe,json=mayProbe,proto3" json:"may_probe,omitempty"`
 	// The caller's own report for that probe, made after the lookups arrived.
 	Server        string `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`
@@ -286,13 +286,13 @@ type ProgressResponse struct {
 	Slot string `protobuf:"bytes,90,opt,name=slot,proto3" json:"slot,omitempty"`
 	// A sentence for the cluster's status, if the server resigned because its disk is slow.
 	Problem string `protobuf:"bytes,100,opt,name=problem,proto3" json:"problem,omitempty"`
-	// The server's wall clock, or zero if the server is too old.
+	// The server's wall clock.
 	WallClockUnixMs int64 `protobuf:"varint,101,opt,name=wall_clock_unix_ms,json=wallClockUnixMs,proto3" json:"wall_clock_unix_ms,omitempty"`
 	// The server has recently stepped down, because its entries did not reach the followers.
 	CouldNotReplicate bool `protobuf:"varint,102,opt,name=could_not_replicate,json=couldNotReplicate,proto3" json:"could_not_replicate,omitempty"`
-	// How long the server has been running, in nanoseconds, or zero if the server is too old.
+	// How long the server has been running, in nanoseconds.
 	Uptime uint64 `protobuf:"varint,103,opt,name=uptime,proto3" json:"uptime,omitempty"`
-	// Set on request, unless the server is too old.
+	// Set on request.
 	Report        *Report `protobuf:"bytes,50,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1219,7 +1219,7 @@ type OpinionResponse struct {
 	// The last entry of the voter's log.
 	LastTerm  uint64 `protobuf:"varint,2,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
 	LastIndex uint64 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
-	// False if the voter is too old to call TestLeader.
+	// Always true. Without it, a server of 0.13.0 ignores this voter in a stall.
 	Tests bool `protobuf:"varint,4,opt,name=tests,proto3" json:"tests,omitempty"`
 	// The leader has failed the voter's last test.
 	TestFailed    bool `protobuf:"varint,5,opt,name=test_failed,json=testFailed,proto3" json:"test_failed,omitempty"`
