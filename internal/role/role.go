@@ -23,6 +23,8 @@ const (
 	// Invalid is the role of a certificate that states an unknown role, or several. It allows
 	// nothing.
 	Invalid
+	// Metrics may only read /metrics, which otherwise needs [Reader]. It sees no keys.
+	Metrics
 	// Backup may only save snapshots, which otherwise needs [Admin].
 	Backup
 	Reader
@@ -33,19 +35,19 @@ const (
 	Server
 )
 
-var names = [...]string{"none", "invalid", "backup", "reader", "client", "member", "operator", "admin", "server"}
+var names = [...]string{"none", "invalid", "metrics", "backup", "reader", "client", "member", "operator", "admin", "server"}
 
 // String returns the name of the role.
 func (r Role) String() string { return names[r] }
 
 // Names returns the names of the roles that can be given, from the least access to the most.
-func Names() []string { return slices.Clone(names[Backup:]) }
+func Names() []string { return slices.Clone(names[Metrics:]) }
 
 // Parse returns the role with a name, ignoring case and surrounding space. With an error it returns
 // [Invalid].
 func Parse(name string) (Role, error) {
-	if i := slices.Index(names[Backup:], strings.ToLower(strings.TrimSpace(name))); i >= 0 {
-		return Backup + Role(i), nil
+	if i := slices.Index(names[Metrics:], strings.ToLower(strings.TrimSpace(name))); i >= 0 {
+		return Metrics + Role(i), nil
 	}
 	return Invalid, fmt.Errorf("unknown role %.40q: the roles are %s", name, strings.Join(Names(), ", "))
 }

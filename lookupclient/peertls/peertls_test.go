@@ -63,6 +63,7 @@ func TestTrust_RolesAndKinds(t *testing.T) {
 			"granted":    {role.None, nil, true},
 			"demoted":    {role.None, nil, false},
 			"invalid":    {role.Invalid, nil, false},
+			"metrics":    {role.Metrics, nil, false},
 			"backup":     {role.Backup, nil, false},
 			"reader":     {role.Reader, nil, false},
 			"client":     {role.Client, nil, true},

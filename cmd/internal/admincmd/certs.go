@@ -39,7 +39,7 @@ this command.
   admin      remove servers, transfer leadership and save snapshots
   server     take part in Raft
 
-The role backup is separate: it can only save snapshots.
+Two roles are separate: metrics can only read /metrics, and backup can only save snapshots.
 
 A new name needs --role or --host. --host implies the role server, for a server that is reached by
 those names and addresses. --kinds limits a certificate to those kinds.

@@ -79,8 +79,8 @@ func TestRolesEveryRPC(t *testing.T) {
 						tryRPC(t, caller, held, methods.Get(k))
 					}
 				}
-				if code, _ := caller.Fetch("GET", "/metrics", ""); (code == http.StatusOK) != (held >= role.Reader) {
-					t.Errorf("/metrics as %v: status %d, want 200 only from role reader up", held, code)
+				if code, _ := caller.Fetch("GET", "/metrics", ""); (code == http.StatusOK) != (held >= role.Reader || held == role.Metrics) {
+					t.Errorf("/metrics as %v: status %d, want 200 only for metrics, and from reader up", held, code)
 				}
 				if err := caller.Call(t.Context(), healthpb.Health_Check_FullMethodName, &healthpb.HealthCheckRequest{}); err != nil {
 					t.Errorf("health check as %v: %v", held, err)

@@ -108,3 +108,18 @@ func TestConsole_Roles(t *testing.T) {
 		}
 	})
 }
+
+// The role metrics reads the metrics, and nothing that names a key.
+func TestRoles_Metrics(t *testing.T) {
+	nodetest.WithRoles(t, 1, nil, func(t *testing.T, c *nodetest.RoleCluster) {
+		prometheus := c.Caller(c.Servers[0], c.Issue("prometheus", mtls.Profile{Role: role.Metrics}))
+		for path, want := range map[string]int{
+			"/metrics": 200, "/livez": 200,
+			"/v1/placements": 403, "/v1/locks": 403, "/v1/cluster": 403, "/v1/snapshot": 403, "/console/loads": 403,
+		} {
+			if got, _ := prometheus.Fetch("GET", path, ""); got != want {
+				t.Errorf("%s: got status %d, want %d", path, got, want)
+			}
+		}
+	})
+}

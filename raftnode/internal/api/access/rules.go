@@ -26,8 +26,7 @@ const ReportMethod = "/debug/report"
 const ConsoleMethod = "/console"
 
 // needs holds the least role that may call each method. Only a server may call a method that is
-// missing. Any trusted certificate may call a method that needs [role.None]. The role
-// [role.Backup] may also call Save.
+// missing. Any trusted certificate may call a method that needs [role.None].
 var needs = map[string]role.Role{
 	healthpb.Health_Check_FullMethodName:                                   role.None,
 	healthpb.Health_List_FullMethodName:                                    role.None,
@@ -94,6 +93,12 @@ var needs = map[string]role.Role{
 	apiv1.Snapshots_Save_FullMethodName:             role.Admin,
 }
 
+// soleMethods holds, by method, the roles that may call only that method.
+var soleMethods = map[string]role.Role{
+	MetricsMethod:                       role.Metrics,
+	apiv1.Snapshots_Save_FullMethodName: role.Backup,
+}
+
 func needed(method string) role.Role {
 	if r, ok := needs[method]; ok {
 		return r
@@ -106,8 +111,7 @@ func needed(method string) role.Role {
 // whose handler must authorize its request once that has arrived.
 func (c *Caller) Authorize(method string, req any) error {
 	need := needed(method)
-	backup := c.Role == role.Backup && method == apiv1.Snapshots_Save_FullMethodName
-	if c.Role != role.None && c.Role < need && !backup {
+	if c.Role != role.None && c.Role < need && c.Role != soleMethods[method] {
 		return c.mayNotCall(method)
 	}
 	if len(c.Kinds) == 0 {
@@ -189,8 +193,9 @@ func shortName(method string) string {
 // mayNotCall returns the error for a caller whose role is too low for a method.
 func (c *Caller) mayNotCall(method string) error {
 	need := needed(method)
-	if method == apiv1.Snapshots_Save_FullMethodName {
-		return c.denied(map[string]string{"needs": need.String()}, "%s, but Save needs role %s or %s", c.describe(), need, role.Backup)
+	if sole, ok := soleMethods[method]; ok {
+		return c.denied(map[string]string{"needs": need.String()},
+			"%s, but %s needs role %s or %s", c.describe(), shortName(method), need, sole)
 	}
 	return c.lacksRole(shortName(method), need)
 }
