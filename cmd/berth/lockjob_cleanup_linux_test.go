@@ -44,6 +44,9 @@ func TestLockRun_Cleanup(t *testing.T) {
 				}
 				j := newLockJob(t, "exec "+tt.wrapper+" bash job")
 				script := trap + "\n./work\ntrue\n"
+				if name == "lost" { // a step in the foreground would delay the trap
+					script = trap + "\n./work & wait\n"
+				}
 				if err := os.WriteFile(j.path("job"), []byte(script), 0o644); err != nil {
 					t.Fatal(err)
 				}

@@ -166,14 +166,19 @@ func (a *Agent) Restarts(reason string) float64 {
 	return a.Metric(`berth_agent_restarts_total{reason="` + reason + `"}`)
 }
 
-// ServicePID returns the ID of the agent's only child.
+// ServicePID returns the ID of the agent's command, which is the only child of its guard.
 func (a *Agent) ServicePID() int {
 	a.lab.T.Helper()
+	return a.childOf(a.childOf(a.PID()))
+}
+
+func (a *Agent) childOf(parent int) int {
+	a.lab.T.Helper()
 	for _, pid := range a.lab.Running() {
-		if stat, err := Stat(pid); err == nil && stat.PPID == a.PID() {
+		if stat, err := Stat(pid); err == nil && stat.PPID == parent {
 			return pid
 		}
 	}
-	a.lab.T.Fatalf("%s has no child", a.Name)
+	a.lab.T.Fatalf("process %d of %s has no child", parent, a.Name)
 	return 0
 }

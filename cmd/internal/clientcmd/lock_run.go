@@ -27,29 +27,31 @@ func lockRunCommand(a *cli.App) *cobra.Command {
 		func(ctx context.Context, _ []string) error { return r.run(ctx) })
 	c.Flags().SetInterspersed(false)
 	c.Long = `Acquire a lock, waiting up to --wait, run a command while the lock is held, and release the lock
-when the command exits. The command gets the lock's name in BERTH_LOCK and its token in
+when its job ends. The command gets the lock's name in BERTH_LOCK and its token in
 BERTH_FENCING_TOKEN. Pass the token to every resource that the command changes and, unless the lock
 is shared, have the resource reject smaller tokens.
 
-The job is the command and every process that it starts, including a nested lock run. berth stops
-the job with SIGTERM, and with SIGKILL after --grace. The lock stays taken for that time. Processes
-that start after SIGTERM, such as the commands of a trap, get only the SIGKILL. So a script
-continues after a trap that lacks exit, unless you set --no-new-commands.
+The job is the command and every process that it starts, including a nested lock run. If the
+command exits by itself, berth waits for its background processes, unless they have their own
+session, as after setsid. berth stops a job with SIGTERM, and with SIGKILL after --grace. The lock
+stays taken for that time.
 
-  The lock is lost    berth stops the job and exits with 5. A lock is lost if it is broken, or if
-                      the cluster is unreachable for --ttl.
-  TERM, INT, HUP,     berth stops the job, then releases the lock. Repeating the signal changes
-  QUIT, ABRT, SEGV…   nothing. After Ctrl-C, Ctrl-\ or a hangup, the job first gets --grace to exit
-                      by itself. Under nohup, berth ignores HUP.
+  The lock is lost    berth stops the job and exits with 5. A process gets SIGTERM only once its
+                      parent has exited. A lock is lost if it is broken, or if the cluster is
+                      unreachable for --ttl.
+  TERM, INT, HUP,     berth stops the job, then releases the lock. All processes get SIGTERM, except
+  QUIT, ABRT, SEGV…   those that start later, such as the commands of a trap. So a script continues
+                      after a trap that lacks exit, unless you set --no-new-commands. Repeating the
+                      signal changes nothing. After Ctrl-C, Ctrl-\ or a hangup, the job first gets
+                      --grace to exit by itself. Under nohup, berth ignores HUP.
   TSTP (Ctrl-Z)       berth suspends the job and itself. If the lock expires in the meantime,
                       berth kills the job when it is resumed.
   USR1, USR2, ALRM…   berth forwards the signal to the command.
+  KILL                The whole job is killed, and the lock expires.
+  STOP                The job keeps running, and the lock expires. Only the fencing token protects
+                      against the job.
 
-SIGKILL and SIGSTOP cannot be caught. After SIGKILL, Linux kills the command, but not the processes
-that it started. After SIGSTOP, the whole job keeps running. In both cases the lock expires, and
-only the fencing token protects against the job. Outside Linux, berth can stop only the command
-itself. If the command exits by itself and no signal was involved, berth leaves its background
-processes running, and prints a note.
+Outside Linux, berth tracks and stops only the command itself.
 
 The exit status is the command's, as in a shell: 128 plus the number of the signal that killed it,
 126 if it cannot be run, and 127 if it does not exist. Flags after the command belong to the
@@ -61,7 +63,7 @@ command, even without the dashes before it.`
 	r.flags.addTo(c, lookupclient.SessionTTLDefault)
 	c.Flags().DurationVar(&r.grace, "grace", 5*time.Second, "time between SIGTERM and SIGKILL when the job is stopped, at most 1m")
 	c.Flags().BoolVar(&r.noNewCommands, "no-new-commands", false,
-		"also send SIGTERM to the commands that a stopped job starts, including those of a trap")
+		"after a signal to berth, also send SIGTERM to the commands that the job starts, including those of a trap")
 	c.Flags().BoolVarP(&r.quiet, "quiet", "q", false, "print nothing if the lock is acquired, released or busy")
 	cli.IgnoreEnvironment(c.Flags(), "quiet") // scripts set BERTH_QUIET for berth place
 	c.Flags().IntVar(&r.conflictStatus, "conflict-exit-code", cli.ExitLost,
@@ -227,6 +229,12 @@ func (r *lockRunCmd) noteNewCommand() {
 	}
 }
 
+func (r *lockRunCmd) noteBackgroundSteps(pids string) {
+	if r.Printer.Format == output.Table { // programs parse a JSON error
+		r.logProgress("note: keeping the lock until the command's background processes exit%s; start a daemon with setsid", pids)
+	}
+}
+
 // closeSession closes the session, which releases the lock, even if ctx is canceled.
 func (r *lockRunCmd) closeSession(ctx context.Context, s *lookupclient.Session, within time.Duration) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within)
@@ -240,7 +248,10 @@ func (r *lockRunCmd) closeSession(ctx context.Context, s *lookupclient.Session, 
 func (r *lockRunCmd) runCommand(ctx context.Context, lock *lookupclient.Lock) error {
 	cmd := exec.Command(r.command[0], r.command[1:]...)
 	cmd.Env = append(os.Environ(), "BERTH_LOCK="+r.name, fmt.Sprintf("BERTH_FENCING_TOKEN=%d", lock.Token))
-	c := &lockjob.Runner{Lock: lock, Grace: r.grace, NoNewCommands: r.noNewCommands, OnNewCommand: r.noteNewCommand, Logf: r.Logf}
+	c := &lockjob.Runner{
+		Lock: lock, Grace: r.grace, NoNewCommands: r.noNewCommands,
+		OnNewCommand: r.noteNewCommand, OnBackgroundSteps: r.noteBackgroundSteps, Logf: r.Logf,
+	}
 	status, err := c.Run(ctx, cmd)
 	var survivors *lockjob.SurvivorsError
 	switch {

@@ -1,6 +1,7 @@
 package lockjob
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -46,10 +47,13 @@ type Runner struct {
 	Lock Lock
 	// Grace is the time between SIGTERM and SIGKILL.
 	Grace time.Duration
-	// NoNewCommands sends SIGTERM also to the processes that a stopped job starts.
+	// NoNewCommands sends SIGTERM also to the processes that a job starts after a stop signal.
 	NoNewCommands bool
 	// OnNewCommand is called once, on its own goroutine, if such a process is spared.
 	OnNewCommand func()
+	// OnBackgroundSteps is called once, on its own goroutine, if the command leaves steps to wait for.
+	// pids is a suffix for a message.
+	OnBackgroundSteps func(pids string)
 	// Logf prints a note for the user.
 	Logf func(format string, args ...any)
 
@@ -79,9 +83,10 @@ func formatPIDs(pids []int) string {
 
 // Run runs cmd and returns its exit status as a shell reports it. If berth receives a stop signal,
 // the lock is lost, or a signal may have ended the command, Run stops the whole job before it
-// returns. The error is ctx's, that of starting cmd, or a [*SurvivorsError].
+// returns. Otherwise it waits for the job, except for its daemons. The error is ctx's, that of starting
+// cmd, or a [*SurvivorsError].
 func (r *Runner) Run(ctx context.Context, cmd *exec.Cmd) (status int, err error) {
-	runtime.LockOSThread() // Linux kills the command when the thread that started it exits
+	runtime.LockOSThread() // see proctree.Start
 	defer runtime.UnlockOSThread()
 	ctx, r.signals = catchSignals(ctx)
 	defer ignoreSuspendSignals()
@@ -90,53 +95,79 @@ func (r *Runner) Run(ctx context.Context, cmd *exec.Cmd) (status int, err error)
 	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	if r.job, err = proctree.Start(cmd, "BERTH_LOCK_RUN"); err != nil {
-		return 0, err
+		return 0, cmp.Or(ctx.Err(), err) // Ctrl-C can kill a guard that is still starting
 	}
 	ignoreReservedSignals()
-	if !r.NoNewCommands { // otherwise every process gets SIGTERM, whatever the group has had
-		r.job.StartWitness()
-	}
-	if r.supervise(ctx) {
+	r.startWitness()
+	switch r.supervise(ctx) {
+	case jobMustStop:
 		err = r.stop(ctx)
+	case jobHasLeftovers:
+		if mustStop := r.awaitSteps(ctx); mustStop {
+			err = r.stop(ctx)
+			if err == nil && r.job.Status == 0 { // that status would claim that the steps have finished
+				err = ctx.Err()
+			}
+		}
 	}
 	return r.job.Status, err
 }
 
-// supervise handles signals while the command runs, and reports whether the job has to be stopped.
-func (r *Runner) supervise(ctx context.Context) bool {
+func (r *Runner) startWitness() {
+	if !r.NoNewCommands { // otherwise every process gets SIGTERM, whatever the group has had
+		r.job.StartWitness()
+	}
+}
+
+// jobState is the result of supervise.
+type jobState int
+
+const (
+	jobHasExited    jobState = iota // no process is left
+	jobHasLeftovers                 // the command has exited by itself, and other processes run
+	jobMustStop
+)
+
+// supervise handles signals while the command runs.
+func (r *Runner) supervise(ctx context.Context) jobState {
 	var settled <-chan time.Time // set when the command has exited and left processes behind
 	for {
 		select {
 		case <-ctx.Done():
-			return true
+			return jobMustStop
 		case <-r.Lock.Context().Done():
-			return true
+			return jobMustStop
 		case sig := <-r.signals:
-			if isSuspendSignal(sig) && !r.job.Exited {
-				r.suspend(ctx)
-			} else {
-				r.handle(sig)
-			}
+			r.handleOrSuspend(ctx, sig)
 		case <-settled:
 			if r.forwarded || diedOfSignal(r.job.Status) || ctx.Err() != nil || r.Lock.Check() != nil {
-				return true
+				return jobMustStop
 			}
-			if left, running := r.job.Remaining(); running {
-				r.Logf("note: the command left background processes%s, which the lock no longer covers", formatPIDs(proctree.PIDs(left)))
-			}
-			return false
+			return jobHasLeftovers
 		}
-		if r.job.Exited && settled == nil {
-			if _, running := r.job.Remaining(); !running {
-				return false
-			}
+		if !r.job.Exited {
+			continue
+		}
+		if _, running := r.job.Remaining(); !running {
+			return jobHasExited
+		}
+		if settled == nil {
 			settled = time.After(signalLatency)
 		}
 	}
 }
 
+// handleOrSuspend is like handle, for a job that is not being stopped or suspended.
+func (r *Runner) handleOrSuspend(ctx context.Context, sig os.Signal) {
+	if isSuspendSignal(sig) {
+		r.suspend(ctx)
+	} else {
+		r.handle(sig)
+	}
+}
+
 // diedOfSignal reports whether an exit status is what a shell uses for a death by a signal.
-func diedOfSignal(status int) bool { return status > 128 && status <= 128+signalMax }
+func diedOfSignal(status int) bool { return status > 128 && status <= 128+proctree.SignalMax }
 
 // handle handles a signal other than a stop signal. It drops suspend signals.
 func (r *Runner) handle(sig os.Signal) {
@@ -168,8 +199,7 @@ func (r *Runner) sleep(d time.Duration) {
 // when no process is left. It gives up only if the lock is lost, because berth renews the lock while
 // it waits.
 //
-// Unlike the agent, stop signals parents and children together: a shell runs its trap only after its
-// current command has exited.
+// A terminator chooses the processes that get SIGTERM.
 func (r *Runner) stop(ctx context.Context) error {
 	fromTerminal := sentByTerminal(ctx)
 	terminator := r.newTerminator(ctx)
@@ -198,7 +228,7 @@ func (r *Runner) stop(ctx context.Context) error {
 		case isTimeUp || skipsGrace:
 			proctree.SignalAll(left, syscall.SIGKILL)
 		case elapsed >= 0:
-			terminator.signal(left)
+			terminator.signal(left, lost)
 		}
 		if elapsed <= r.Grace+killTimeout {
 			continue

@@ -13,9 +13,6 @@ import (
 	"github.com/berth/berth/cmd/internal/proctree"
 )
 
-// signalMax is the highest signal number of Linux. os/signal skips numbers that a system lacks.
-const signalMax = 64
-
 // stopSignals make lock run stop its job. They are the signals that terminate a Go program by
 // default. A fault in berth itself still panics: the runtime reports only signals sent by kill(2).
 var stopSignals = []os.Signal{
@@ -39,7 +36,7 @@ func isStopSignal(sig syscall.Signal) bool {
 // repeated signal cannot terminate berth before it has stopped the job and released the lock.
 func catchSignals(ctx context.Context) (context.Context, chan os.Signal) {
 	var stop, other []os.Signal
-	for sig := syscall.Signal(1); sig <= signalMax; sig++ {
+	for sig := syscall.Signal(1); sig <= proctree.SignalMax; sig++ {
 		switch {
 		case sig == syscall.SIGKILL || sig == syscall.SIGSTOP: // cannot be caught
 		case sig == syscall.SIGURG || sig == syscall.SIGPROF: // used by the Go runtime
@@ -53,7 +50,7 @@ func catchSignals(ctx context.Context) (context.Context, chan os.Signal) {
 		}
 	}
 	// os/signal drops a signal if the channel is full, so leave room for a burst.
-	signals := make(chan os.Signal, 4*signalMax)
+	signals := make(chan os.Signal, 4*proctree.SignalMax)
 	signal.Notify(signals, other...)
 	ctx, _ = signal.NotifyContext(ctx, stop...)
 	return ctx, signals

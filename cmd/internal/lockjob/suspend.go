@@ -31,10 +31,11 @@ func (r *Runner) suspend(ctx context.Context) {
 		return
 	}
 	r.suspended = true
+	hadExited := r.job.Exited // then only background steps are left
 	asked := map[proctree.ID]bool{}
 	for begin := time.Now(); time.Since(begin) < suspendTimeout; {
 		r.sleep(pollInterval)
-		if !r.suspended || r.job.Exited || ctx.Err() != nil || r.Lock.Check() != nil {
+		if !r.suspended || r.job.Exited != hadExited || ctx.Err() != nil || r.Lock.Check() != nil {
 			r.resumeJob()
 			return
 		}

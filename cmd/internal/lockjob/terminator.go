@@ -15,13 +15,19 @@ const reprieveMax = time.Second
 // terminator decides which processes of a stopped job get SIGTERM from berth, and when.
 //
 //	Case                            Process                          SIGTERM
-//	NoNewCommands                   any                              at once
 //	berth's group has had SIGTERM   in that group                    none: it would end the cleanup
 //	                                outside, older than the signal   at once
 //	                                outside, about as old            after the grace, with a reprieve
+//	the lock is lost                any                              once its parent has exited
+//	NoNewCommands                   any                              at once
 //	any other stop                  running at the stop              at once
 //
-// The processes that start later are spared, because they may be the cleanup.
+// After a signal, parents and children get SIGTERM together, because a shell runs its trap only after
+// its current command has exited. The processes that start later are spared, because they may be the
+// cleanup.
+//
+// A lost lock must not make a step fail under a script that still runs. If its trap lacks exit, the script
+// would go on to publish what the step has left half done.
 //
 // Linux does not say when a signal was sent, and has start times only in steps of 10 ms. So a step
 // that began just before the signal looks like the first command of a trap. The late SIGTERM leaves
@@ -31,10 +37,11 @@ type terminator struct {
 	noticedAt       time.Time // at most signalLatency after the signal
 	groupTerminated bool
 
-	termination *proctree.Termination // nil until the first call of signal
-	sentLate    bool
-	isReprieved bool // the late SIGTERM has a target
-	reported    bool // OnNewCommand has been called
+	termination   *proctree.Termination // nil until the first call of signal
+	isParentFirst bool
+	sentLate      bool
+	isReprieved   bool // the late SIGTERM has a target
+	reported      bool // OnNewCommand has been called
 }
 
 func (r *Runner) newTerminator(ctx context.Context) *terminator {
@@ -58,10 +65,14 @@ func (r *Runner) groupWasTerminated(ctx context.Context) bool {
 }
 
 // signal sends the signals that are due to the processes that are left.
-func (t *terminator) signal(left []proctree.Process) {
+func (t *terminator) signal(left []proctree.Process, lost bool) {
 	r := t.runner
 	if t.termination == nil {
+		t.isParentFirst = lost && !t.groupTerminated
 		t.termination = t.chooseTargets(left)
+	}
+	if t.isParentFirst {
+		left = proctree.Roots(left)
 	}
 	t.termination.Signal(left)
 	if !t.reported && slices.ContainsFunc(left, t.termination.Spares) {
@@ -87,7 +98,7 @@ func (t *terminator) reprieves(left []proctree.Process, sinceGrace time.Duration
 
 func (t *terminator) chooseTargets(left []proctree.Process) *proctree.Termination {
 	switch {
-	case t.runner.NoNewCommands:
+	case t.runner.NoNewCommands || t.isParentFirst:
 		return proctree.NewFullTermination()
 	case t.groupTerminated:
 		return t.runner.job.NewGroupTermination(left, t.noticedAt.Add(-signalLatency))

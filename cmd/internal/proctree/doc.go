@@ -4,5 +4,6 @@
 //
 // On Linux, berth becomes a child subreaper, so every process of the tree stays its descendant. A
 // process group would not be enough: a program can leave its group, and the terminal sends Ctrl-C
-// and Ctrl-Z only to its foreground group.
+// and Ctrl-Z only to its foreground group. A guard process between berth and the command kills the
+// tree if berth itself is killed.
 package proctree

@@ -27,13 +27,18 @@ func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 func startWithSuspendBlocked(cmd *exec.Cmd) error {
 	runtime.LockOSThread() // the child inherits the mask of the thread
 	defer runtime.UnlockOSThread()
-	var blocked, previous unix.Sigset_t
-	blocked.Val[0] = 1<<(syscall.SIGTSTP-1) | 1<<(syscall.SIGTTIN-1) | 1<<(syscall.SIGTTOU-1)
+	var previous unix.Sigset_t
+	blocked := suspendSignals()
 	if err := unix.PthreadSigmask(unix.SIG_BLOCK, &blocked, &previous); err != nil {
 		return err
 	}
 	defer func() { _ = unix.PthreadSigmask(unix.SIG_SETMASK, &previous, nil) }()
 	return cmd.Start()
+}
+
+func suspendSignals() (set unix.Sigset_t) {
+	set.Val[0] = 1<<(syscall.SIGTSTP-1) | 1<<(syscall.SIGTTIN-1) | 1<<(syscall.SIGTTOU-1)
+	return set
 }
 
 // listProcesses returns the processes that /proc shows. It returns none if /proc is missing, or
@@ -66,6 +71,7 @@ const (
 	statState   = 0
 	statParent  = 1
 	statGroup   = 2
+	statSession = 3
 	statFlags   = 6
 	statThreads = 17
 	statStart   = 19
@@ -95,12 +101,13 @@ func parseProcess(pid int) (p Process, ok bool) {
 	p.pid = pid
 	p.parent, _ = strconv.Atoi(fields[statParent])
 	p.group, _ = strconv.Atoi(fields[statGroup])
+	p.session, _ = strconv.Atoi(fields[statSession])
 	p.start, _ = strconv.ParseUint(fields[statStart], 10, 64)
 	p.ignored, p.caught = parseSignalSet(fields[statIgnored]), parseSignalSet(fields[statCaught])
 	state := fields[statState]
 	// The state is also Z if only the main thread has exited.
-	hasExited := state == "Z" && fields[statThreads] == "1"
-	p.Idle = state == "T" || state == "t" || hasExited
+	p.hasExited = state == "Z" && fields[statThreads] == "1"
+	p.Idle = state == "T" || state == "t" || p.hasExited
 	p.uninterruptible = state == "D"
 	flags, _ := strconv.ParseUint(fields[statFlags], 10, 64)
 	p.beforeExec = flags&flagForkNoExec != 0

@@ -15,6 +15,7 @@ func killWithParent(*syscall.SysProcAttr) {}
 
 // The following functions need Linux. Without them, a Tree tracks only its command.
 
+func needsGuard() bool         { return false }
 func adoptOrphans()            {}
 func listProcesses() []Process { return nil }
 func isListed(int) bool        { return false }

@@ -4,10 +4,21 @@ import (
 	"cmp"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"slices"
 	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// killInterval is the time between the rounds of [Tree.Kill].
+	killInterval = 20 * time.Millisecond
+	// killTimeout is how long processes may take to exit after SIGKILL.
+	killTimeout = 10 * time.Second
 )
 
 // ID identifies a process even if its pid is reused.
@@ -19,14 +30,19 @@ type ID struct {
 // Process is an entry of the system's process table.
 type Process struct {
 	ID
-	parent int
-	group  int
-	Idle   bool // suspended, or exited and not yet reaped
+	parent  int
+	group   int
+	session int
+	Idle    bool // suspended, or exited and not yet reaped
 
+	hasExited       bool // it has yet to be reaped
 	uninterruptible bool // it waits in the kernel, where no signal can suspend it
 	beforeExec      bool // it has not called exec since it was forked
 	ignored, caught signalSet
 }
+
+// SignalMax is the highest signal number of Linux. os/signal skips numbers that a system lacks.
+const SignalMax = 64
 
 // signalSet is a mask of signals, as in /proc.
 type signalSet uint64
@@ -90,12 +106,16 @@ type Tree struct {
 	// berth` or with `> >(tee log)`. They are not part of the job.
 	inherited map[ID]bool
 
+	guard   guard
 	witness witness
 }
 
 // Start starts cmd, whose standard files must be nil or of type *os.File. It sets the environment
 // variable markName to a random value. From then on, only the Tree may wait for children of this
-// process. Linux kills the command when the calling thread exits, so lock the goroutine to it.
+// process. Of cmd.SysProcAttr, only Setpgid applies.
+//
+// The tree dies with this process, unless [Tree.Disown] is called. Without a guard, Linux kills the
+// command when the calling thread exits, so lock the goroutine to it.
 func Start(cmd *exec.Cmd, markName string) (*Tree, error) {
 	t := &Tree{mark: markName + "=" + rand.Text(), inherited: map[ID]bool{}}
 	if t.Reap() {
@@ -105,17 +125,35 @@ func Start(cmd *exec.Cmd, markName string) (*Tree, error) {
 	}
 	adoptOrphans()
 	cmd.Env, cmd.SysProcAttr = append(cmd.Environ(), t.mark), cmp.Or(cmd.SysProcAttr, &syscall.SysProcAttr{})
-	killWithParent(cmd.SysProcAttr)
-	if err := cmd.Start(); err != nil {
+	var err error
+	if needsGuard() {
+		t.guard, t.pid, err = startGuard(cmd)
+	} else {
+		err = t.startChild(cmd)
+	}
+	if err != nil {
 		return nil, err
 	}
-	t.pid = cmd.Process.Pid
-	_ = cmd.Process.Release() // closes a handle; Reap collects the exit status
 	return t, nil
 }
 
+// startChild starts the command as a child of this process.
+func (t *Tree) startChild(cmd *exec.Cmd) error {
+	killWithParent(cmd.SysProcAttr)
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	t.pid = cmd.Process.Pid
+	_ = cmd.Process.Release() // closes a handle; Reap collects the exit status
+	return nil
+}
+
+// Disown lets the remaining processes outlive berth. Call it only after the command has exited.
+func (t *Tree) Disown() { t.guard.dismiss() }
+
 // Reap collects the children that have exited, and reports whether berth has others.
 func (t *Tree) Reap() bool {
+	t.readGuard()
 	for {
 		var status syscall.WaitStatus
 		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG, nil)
@@ -124,46 +162,74 @@ func (t *Tree) Reap() bool {
 		case err != nil || pid == 0:
 			return err == nil
 		case pid == t.pid && !t.Exited:
-			t.Exited, t.Status = true, status.ExitStatus()
-			if status.Signaled() {
-				t.Status = 128 + int(status.Signal())
+			t.recordExit(shellStatus(status))
+		case pid == t.guard.pid:
+			t.readGuard()
+			t.guard.recordExit()
+			if !t.Exited { // the guard was killed, so Linux kills the command
+				t.recordExit(128 + int(syscall.SIGKILL))
 			}
-			t.witness.stop() // or it would count as a process that the command has left
 		case pid == t.witness.pid:
 			t.witness.recordExit(status)
 		}
 	}
 }
 
+// readGuard records the command's exit, if the guard has reported it.
+func (t *Tree) readGuard() {
+	if status, ok := t.guard.commandStatus(); ok {
+		t.recordExit(status)
+	}
+}
+
+func (t *Tree) recordExit(status int) {
+	t.Exited, t.Status = true, status
+	t.witness.stop() // or it would count as a process that the command has left
+}
+
+func shellStatus(status syscall.WaitStatus) int {
+	if status.Signaled() {
+		return 128 + int(status.Signal())
+	}
+	return status.ExitStatus()
+}
+
 // SignalCommand signals the command unless it has been reaped, after which its pid may be reused.
 func (t *Tree) SignalCommand(sig syscall.Signal) error {
+	t.readGuard()
 	if t.Exited {
 		return nil
 	}
 	return syscall.Kill(t.pid, sig)
 }
 
-// List returns the processes of the tree that the system shows, the oldest first.
+// List returns the processes of the tree that the system shows, the oldest first. A parent precedes its
+// children, so a script that is killed in this order sees no step fail. The guard is not listed.
 func (t *Tree) List() (found []Process) {
 	all, children, self := listProcesses(), map[int][]Process{}, os.Getpid()
 	var started uint64 // an older process cannot have the mark, and reading environments is slow
 	if i := slices.IndexFunc(all, func(p Process) bool { return p.pid == self }); i >= 0 {
 		started = all[i].start
 	}
-	var roots []Process
 	for _, p := range all {
 		children[p.parent] = append(children[p.parent], p)
-		if p.parent == self || (p.start >= started && hasEnv(p.pid, t.mark)) {
-			roots = append(roots, p)
-		}
 	}
 	seen := map[int]bool{self: true}
-	for queue := roots; len(queue) > 0; queue = queue[1:] {
-		if p := queue[0]; !seen[p.pid] && !t.inherited[p.ID] {
-			seen[p.pid] = true
-			found, queue = append(found, p), append(queue, children[p.pid]...)
+	addWithDescendants := func(queue ...Process) {
+		for ; len(queue) > 0; queue = queue[1:] {
+			if p := queue[0]; !seen[p.pid] && !t.inherited[p.ID] {
+				seen[p.pid] = true
+				found, queue = append(found, p), append(queue, children[p.pid]...)
+			}
 		}
 	}
+	addWithDescendants(children[self]...)
+	for _, p := range all {
+		if !seen[p.pid] && p.start >= started && hasEnv(p.pid, t.mark) {
+			addWithDescendants(p)
+		}
+	}
+	found = slices.DeleteFunc(found, func(p Process) bool { return p.pid == t.guard.pid })
 	slices.SortStableFunc(found, func(a, b Process) int { return cmp.Compare(a.start, b.start) })
 	return found
 }
@@ -179,10 +245,44 @@ func (t *Tree) Remaining() (left []Process, running bool) {
 	hasChildren := t.Reap()
 	left = t.List()
 	if len(left) == 0 && hasChildren && len(t.inherited) > 0 {
-		left, hasChildren = t.List(), false // a second list finds the child of such a process
+		left = t.List()                // a second list finds the child of such a process
+		hasChildren = t.guard.pid != 0 // the guard has only the job's, and exits after the last
 	}
 	if t.CommandHidden() {
 		left = append(left, Process{ID: ID{pid: t.pid}})
 	}
 	return left, len(left) > 0 || hasChildren
+}
+
+// Steps returns the processes that an exited command has left in berth's session, and reports whether
+// there may be any. A process with another session is a daemon. If there is none, the witness stops.
+func (t *Tree) Steps() (steps []Process, running bool) {
+	session, _ := unix.Getsid(0) // fails only for another process
+	isNoStep := func(p Process) bool { return p.session != session || p.hasExited || t.IsWitness(p) }
+	if steps = slices.DeleteFunc(t.List(), isNoStep); len(steps) > 0 {
+		return steps, true
+	}
+	// A second list finds the child of a step that forked and exited during the first.
+	t.witness.stop()
+	left, running := t.Remaining()
+	isHidden := running && len(left) == 0
+	steps = slices.DeleteFunc(left, isNoStep)
+	return steps, len(steps) > 0 || isHidden
+}
+
+// Kill sends SIGKILL until no process is left. It counts rounds, not time, because this process itself
+// may be paused.
+func (t *Tree) Kill() error {
+	_ = t.SignalCommand(syscall.SIGKILL) // listing the others takes time
+	for round := 0; ; round++ {
+		left, running := t.Remaining()
+		if !running {
+			return nil
+		}
+		if round == int(killTimeout/killInterval) {
+			return fmt.Errorf("the pids %v belong to another user, or are blocked in the kernel", PIDs(left))
+		}
+		SignalAll(left, syscall.SIGKILL)
+		time.Sleep(killInterval)
+	}
 }

@@ -87,6 +87,32 @@ func TestTree_SparesEarlierChildren(t *testing.T) {
 	}
 }
 
+func TestTree_GuardIsKilled(t *testing.T) {
+	tree := startScript(t, "sleep 600 & wait")
+	await(t, "the child", func() bool { return len(tree.List()) == 2 })
+	if err := syscall.Kill(tree.guard.pid, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	awaitExit(t, tree, 128+int(syscall.SIGKILL))
+	if _, running := tree.Remaining(); !running {
+		t.Error("the tree has lost the command's child")
+	}
+}
+
+// A guard blocks and catches signals, which must not show in the command.
+func TestTree_CommandInheritsSignalSettings(t *testing.T) {
+	const script = `exec grep -E "^Sig(Blk|Ign)" /proc/self/status >"$1"`
+	direct, guarded := filepath.Join(t.TempDir(), "direct"), filepath.Join(t.TempDir(), "guarded")
+	if err := exec.Command("sh", "-c", script, "sh", direct).Run(); err != nil {
+		t.Fatal(err)
+	}
+	awaitExit(t, startScript(t, script, guarded), 0)
+	want, _ := os.ReadFile(direct)
+	if got, _ := os.ReadFile(guarded); string(got) != string(want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestRoots(t *testing.T) {
 	tree := startScript(t, "sleep 600 & sleep 600 & wait")
 	await(t, "three processes", func() bool { return len(tree.List()) == 3 })
@@ -117,8 +143,8 @@ func TestParseProcess_NameLooksLikeFields(t *testing.T) {
 	}
 	tree := startScript(t, `exec "$1"`, script)
 	awaitProgram(t, tree.pid, name)
-	if p, ok := parseProcess(tree.pid); !ok || p.Idle || p.parent != os.Getpid() {
-		t.Errorf("got %+v, want a running child of %d", p, os.Getpid())
+	if p, ok := parseProcess(tree.pid); !ok || p.Idle || p.parent != tree.guard.pid {
+		t.Errorf("got %+v, want a running child of %d", p, tree.guard.pid)
 	}
 }
 

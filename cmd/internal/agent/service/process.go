@@ -13,12 +13,8 @@ import (
 	"github.com/berth/berth/cmd/internal/proctree"
 )
 
-const (
-	// pollInterval is how often the agent lists the processes of a service that it stops.
-	pollInterval = 20 * time.Millisecond
-	// killTimeout is how long processes may take to exit after SIGKILL.
-	killTimeout = 10 * time.Second
-)
+// pollInterval is how often the agent lists the processes of a service that it stops.
+const pollInterval = 20 * time.Millisecond
 
 // osProcess implements [Process]. One goroutine owns the tree.
 type osProcess struct {
@@ -43,7 +39,7 @@ func startProcess(command, env []string, signalDelay time.Duration, onExit func(
 	p := &osProcess{terminate: terminate, kill: kill, gone: make(chan struct{})}
 	started := make(chan error)
 	go func() {
-		runtime.LockOSThread() // Linux kills the command when this thread exits
+		runtime.LockOSThread() // see proctree.Start
 		defer close(p.gone)
 		children := make(chan os.Signal, 1)
 		signal.Notify(children, syscall.SIGCHLD)
@@ -55,9 +51,12 @@ func startProcess(command, env []string, signalDelay time.Duration, onExit func(
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		tree, err := proctree.Start(cmd, "BERTH_AGENT_RUN")
 		started <- err
-		if err == nil {
-			watchTree(tree, children, terminated.Done(), killed.Done(), signalDelay, onExit)
-			p.err = killTree(tree)
+		if err != nil {
+			return
+		}
+		watchTree(tree, children, terminated.Done(), killed.Done(), signalDelay, onExit)
+		if err := tree.Kill(); err != nil {
+			p.err = fmt.Errorf("cannot kill the service: %w", err)
 		}
 	}()
 	return p, <-started
@@ -107,23 +106,5 @@ func terminateTree(tree *proctree.Tree, signalDelay time.Duration, kill <-chan s
 			return
 		case <-time.After(pollInterval):
 		}
-	}
-}
-
-// killTree sends SIGKILL until no process is left. It counts rounds, not time, because the agent
-// itself may be paused.
-func killTree(tree *proctree.Tree) error {
-	_ = tree.SignalCommand(syscall.SIGKILL) // listing the others takes time
-	for round := 0; ; round++ {
-		left, running := tree.Remaining()
-		if !running {
-			return nil
-		}
-		if round == int(killTimeout/pollInterval) {
-			return fmt.Errorf("cannot kill the service (pids %v): it belongs to another user, or is blocked in the kernel",
-				proctree.PIDs(left))
-		}
-		proctree.SignalAll(left, syscall.SIGKILL)
-		time.Sleep(pollInterval)
 	}
 }
