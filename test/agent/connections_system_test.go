@@ -27,12 +27,11 @@ type agentPair struct {
 }
 
 func forEachAgentPair(t *testing.T, test func(*testing.T, *agentPair)) {
-	t.Run("one port", func(t *testing.T) { test(t, startAgentPair(t, false, false)) })
-	t.Run("two ports", func(t *testing.T) { test(t, startAgentPair(t, true, false)) })
-	t.Run("two ports with TLS", func(t *testing.T) { test(t, startAgentPair(t, true, true)) })
+	t.Run("without TLS", func(t *testing.T) { test(t, startAgentPair(t, false)) })
+	t.Run("with TLS", func(t *testing.T) { test(t, startAgentPair(t, true)) })
 }
 
-func startAgentPair(t *testing.T, hasPeerPort, hasTLS bool) *agentPair {
+func startAgentPair(t *testing.T, hasTLS bool) *agentPair {
 	p := &agentPair{agentLab: newAgentLab(t), hasTLS: hasTLS}
 	var certificate []string
 	if hasTLS {
@@ -41,16 +40,9 @@ func startAgentPair(t *testing.T, hasPeerPort, hasTLS bool) *agentPair {
 	p.StartServers(1, append(certificate, "--member-ttl=5m")...)
 
 	peerPort := p.Address()
-	portFlag := "--listen=" + peerPort
-	if hasPeerPort {
-		portFlag = "--peer-listen=" + peerPort
-	}
 	p.relay = peerconns.NewRelay(t, relayHost+":"+proctest.Port(peerPort), peerPort)
-	flags := []string{docRoute, portFlag, "--advertise=" + relayHost, "--linger=1h"}
+	flags := []string{docRoute, "--peer-listen=" + peerPort, "--advertise=" + relayHost, "--linger=1h"}
 	p.owner = p.StartAgents(1, docService, slices.Concat(flags, certificate)...)[0]
-	if !hasPeerPort {
-		p.owner.Listen = peerPort
-	}
 
 	p.gateway = p.NewAgent("gateway", nil, slices.Concat([]string{docRoute}, certificate)...)
 	p.gateway.Start()

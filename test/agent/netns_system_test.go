@@ -22,7 +22,7 @@ type island struct {
 }
 
 // startOnIsland starts an agent in its own network, and waits until it has joined.
-func (l *agentLab) startOnIsland(a *proctest.Agent) *island {
+func (l *agentLab) startOnIsland(a *proctest.Agent, peerListen string) *island {
 	l.T.Helper()
 	i := &island{lab: l, calls: make(chan func())}
 	go func() {
@@ -42,6 +42,7 @@ func (l *agentLab) startOnIsland(a *proctest.Agent) *island {
 		i.relay(server, i.inside, outside)
 	}
 	i.relay(a.Listen, outside, i.inside)
+	i.relay(peerListen, outside, i.inside)
 	i.relay(a.Admin, outside, i.inside)
 	l.Must(i.inside(a.StartOnThisThread))
 	a.AwaitReady()

@@ -98,6 +98,7 @@ func runDocService(port string) {
 	mux.HandleFunc("POST /berth/{hook}", serveDocHook)
 	mux.HandleFunc("/docs/crash", func(http.ResponseWriter, *http.Request) { os.Exit(3) })
 	mux.HandleFunc("/docs/{key}/ok", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") })
+	mux.HandleFunc("/docs/{key}/missing", http.NotFound)
 	mux.Handle("/docs/{key}/socket", websocket.Handler(func(c *websocket.Conn) { _, _ = io.Copy(c, c) }))
 	mux.HandleFunc("/docs/{key}/sleep/{duration}", func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("type") {

@@ -125,9 +125,11 @@ func (a *app) startCopy(ctx context.Context, i int) error {
 		return err
 	}
 	name, listen, upstream := a.name(i), a.address(i, 0), a.address(i, 1)
+	registered := listen
 	if a.agent {
+		registered = a.address(i, 2)
 		err = a.start(name, binary("berth"), "agent", "--name", name, "--server", a.servers(), "--listen", listen,
-			"--upstream", upstream, "--route", a.kind+"=/keys/{key}", "--", self, "-role", "service", upstream)
+			"--peer-listen", registered, "--upstream", upstream, "--route", a.kind+"=/keys/{key}", "--", self, "-role", "service", upstream)
 	} else {
 		err = a.start(name, self, "-role", "member", name, a.kind, listen, a.servers())
 	}
@@ -139,7 +141,7 @@ func (a *app) startCopy(ctx context.Context, i int) error {
 		if err != nil {
 			return err
 		}
-		if !slices.Contains(list.ConnectedAddresses, listen) {
+		if !slices.Contains(list.ConnectedAddresses, registered) {
 			return fmt.Errorf("%s has not joined", name)
 		}
 		_, err = a.post(ctx, i, "0")

@@ -16,7 +16,7 @@ func TestConfig(t *testing.T) {
 		{"", func(c *Config) { c.Upstream = "http://localhost:3000/" }},
 		{"", func(c *Config) { c.Upstream = "[::1]:3000" }},
 		{"", func(c *Config) { c.Upstream = "unix:service.sock" }},
-		{"", func(c *Config) { c.Command, c.Upstream, c.Hooks, c.Member.Name = nil, "", "", "" }},
+		{"", func(c *Config) { c.Command, c.Upstream, c.Hooks, c.PeerListen, c.Member.Name = nil, "", "", "", "" }},
 		{"invalid --upstream", func(c *Config) { c.Upstream = "" }},
 		{"invalid --upstream", func(c *Config) { c.Upstream = ":3000" }},
 		{"invalid --upstream", func(c *Config) { c.Upstream = "192.0.2.1:3000" }},
@@ -41,7 +41,11 @@ func TestConfig(t *testing.T) {
 		{"invalid --label", func(c *Config) { c.Member.Labels = map[string]string{"": "x"} }},
 		{"--name is required", func(c *Config) { c.Member.Name = "" }},
 		{"--route is required", func(c *Config) { c.Routes = nil }},
-		{"--peer-listen is required", func(c *Config) { c.TLS.Cert = "a1.crt" }},
+		{"--peer-listen is required", func(c *Config) { c.PeerListen = "" }},
+		{"--peer-listen is required", func(c *Config) { c.Listen, c.PeerListen = "192.0.2.1:8080", "" }},
+		{"--peer-listen is required", func(c *Config) { c.Listen, c.PeerListen, c.Advertise = "127.0.0.1:8080", "", "a1.example" }},
+		{"", func(c *Config) { c.Listen, c.PeerListen = "localhost:8080", "" }},
+		{"", func(c *Config) { c.Listen, c.PeerListen = "[::1]:8080", "" }},
 	} {
 		config := validConfig()
 		c.edit(&config)
@@ -68,6 +72,7 @@ func validConfig() Config {
 		Command: []string{"service"}, Upstream: "127.0.0.1:3000", Listen: ":8080", Hooks: "/berth", Routes: []string{"doc=/docs/{key}"}, MaxConnections: 1,
 		StartTimeout: time.Second, HealthInterval: time.Second, HookTimeout: time.Second, ResponseTimeout: time.Second, StopTimeout: time.Second, LeaveTimeout: time.Second,
 	}
+	c.PeerListen = ":8081"
 	c.MaxHooks = 64
 	c.Member.Name = "a1"
 	return c

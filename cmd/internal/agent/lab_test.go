@@ -153,6 +153,8 @@ type labAgent struct {
 	threads            int           // if not zero, how many connections the service accepts at a time
 	server             string        // the value of the header Server
 	searchTime         time.Duration // how long the search for workers takes
+	workers            atomic.Int32  // how many it finds
+	exposed            string        // where the service listens beyond loopback
 	// serve, if not nil, handles the requests of clients instead.
 	serve http.HandlerFunc
 	// hook, if not nil, handles the hooks instead.
@@ -176,7 +178,7 @@ func (l *lab) newAgent(name string) *labAgent {
 	c := validConfig()
 	c.Member.Name = placement.MemberID(name)
 	c.Member.Now = l.cluster.Now
-	c.Listen, c.AdminListen = name+":8080", name+":8082"
+	c.Listen, c.PeerListen, c.AdminListen = name+":8080", name+":8081", name+":8082"
 	c.MaxConnections = 10_000
 	c.StartTimeout, c.HealthInterval = time.Minute, 2*time.Second
 	c.HookTimeout, c.StopTimeout = 10*time.Second, 10*time.Second
@@ -187,6 +189,9 @@ func (l *lab) newAgent(name string) *labAgent {
 // launch starts the agent without waiting for it.
 func (a *labAgent) launch() {
 	l := a.lab
+	if a.config.isGateway() {
+		a.config.PeerListen = ""
+	}
 	agent, err := New(a.config, slog.New(slog.NewTextHandler(io.MultiWriter(l.Output(), &a.log), nil)).With("agent", a.name))
 	if err != nil {
 		l.Fatal(err)
@@ -238,9 +243,14 @@ func (a *labAgent) awaitRestart(reason string) {
 }
 
 // want sends a request to the agent, checks the status, and returns the body.
+// Like an agent, it sends a request with a routing header to the port for peers.
 func (a *labAgent) want(status int, method, path string, header ...string) string {
 	a.lab.Helper()
-	got, body := a.lab.request(method, "http://"+a.config.Listen+path, header...)
+	address := a.config.Listen
+	if slices.Contains(header, headerRoute) {
+		address = a.config.PeerListen
+	}
+	got, body := a.lab.request(method, "http://"+address+path, header...)
 	if got != status {
 		a.lab.Errorf("%s %s at %s: got %d %q, want %d", method, path, a.name, got, body, status)
 	}
@@ -249,8 +259,10 @@ func (a *labAgent) want(status int, method, path string, header ...string) strin
 
 func (a *labAgent) Workers(context.Context) []int {
 	time.Sleep(a.searchTime)
-	return nil
+	return make([]int, a.workers.Load())
 }
+
+func (a *labAgent) ExposedAddress(context.Context) string { return a.exposed }
 
 func (a *labAgent) Listen(address string) (net.Listener, error) {
 	if address == "127.0.0.1:0" {

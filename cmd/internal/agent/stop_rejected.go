@@ -17,9 +17,9 @@ const rejectedSaveTimeDefault = time.Second
 // time: 17s by default.
 func (c *Config) spareTimeEnd() time.Duration { return c.leaveTime() - c.StopTimeout - releaseTime }
 
-// notFoundMax returns how many keys of a kind stay although they have only had status 404 or 410. If
-// the activate hook has accepted a key, that status concerns something inside the key. Only --create
-// and --release-not-found need the key to be free regardless.
+// notFoundMax returns how many keys of a kind stay although they have only had status 404 or 410. With
+// --release-not-found=false, that status concerns something inside a key that the activate hook has
+// accepted. --create needs the key to be free regardless.
 //
 // A stop saves them all before the service's own save. So they are few, even for a service that runs
 // the default number of hooks one after the other.

@@ -155,7 +155,7 @@ func TestStop_LeaveTimeoutBoundsAllSteps(t *testing.T) {
 	}
 }
 
-// The search reads all of /proc, which takes long on a busy machine.
+// The search reads /proc, which can take long on a busy machine.
 func TestStop_DoesNotWaitForWorkerSearch(t *testing.T) {
 	runLab(t, func(l *lab) {
 		a := l.newAgent("a1")
@@ -306,7 +306,7 @@ func TestStop_DoesNotWaitForUnusedConnection(t *testing.T) {
 		a := l.newAgent("a1")
 		a.config.Member.Linger = time.Minute
 		a.start()
-		conn, err := l.dialFrom("a2")(l.Context(), "tcp", a.config.Listen)
+		conn, err := l.dialFrom("a2")(l.Context(), "tcp", a.config.PeerListen)
 		if err != nil {
 			l.Fatal(err)
 		}

@@ -39,9 +39,25 @@ type socketID struct {
 
 const anyCookie = -1
 
-// receiveQueue returns the unread bytes of any process's TCP socket, or -1. /proc/net/tcp has the
-// same number, but would list every socket of the machine.
+// receiveQueue returns the unread bytes of any process's TCP socket, or -1.
 func receiveQueue(local, remote *net.TCPAddr) int {
+	state, ok := queryTCP(local, remote)
+	if !ok {
+		return -1
+	}
+	return int(state.ReceiveQueue)
+}
+
+// tcpState is inet_diag_msg.
+type tcpState struct {
+	_ [4]byte
+	socketID
+	_, ReceiveQueue, _, _, Inode uint32
+}
+
+// queryTCP returns the state of any process's TCP socket. /proc/net/tcp has the same numbers, but
+// would list every socket of the machine.
+func queryTCP(local, remote *net.TCPAddr) (_ tcpState, ok bool) {
 	req := struct { // inet_diag_req_v2
 		Family, Protocol uint8
 		_                [6]byte
@@ -55,15 +71,11 @@ func receiveQueue(local, remote *net.TCPAddr) int {
 	copy(req.RemoteIP[:], remoteIP)
 	binary.BigEndian.PutUint16(req.LocalPort[:], uint16(local.Port))
 	binary.BigEndian.PutUint16(req.RemotePort[:], uint16(remote.Port))
-	var resp struct { // inet_diag_msg
-		_ [4]byte
-		socketID
-		_, ReceiveQueue uint32
-	}
+	var resp tcpState
 	if !querySocket(req, &resp) || resp.RemotePort != req.RemotePort { // or it is the listener
-		return -1
+		return tcpState{}, false
 	}
-	return int(resp.ReceiveQueue)
+	return resp, true
 }
 
 // querySocket sends one request to sock_diag, and decodes the start of its response.

@@ -20,6 +20,7 @@ func adoptOrphans()            {}
 func listProcesses() []Process { return nil }
 func isListed(int) bool        { return false }
 func hasEnv(int, string) bool  { return false }
+func socketsOf(int) []uint64   { return nil }
 
 func lastPID() int                         { return 0 }
 func startedAfter(Process, time.Time) bool { return false }
@@ -28,6 +29,9 @@ func startWithSuspendBlocked(cmd *exec.Cmd) error { return cmd.Start() }
 
 // Servers returns nil, because it needs Linux.
 func Servers(net.Addr) []int { return nil }
+
+// ExposedListener returns "", because it needs Linux.
+func ExposedListener(*net.TCPAddr) string { return "" }
 
 // IgnoredByParent reports whether berth was started with sig ignored.
 func IgnoredByParent(sig syscall.Signal) bool { return signal.Ignored(sig) }

@@ -20,7 +20,7 @@ import (
 
 const (
 	serverName = "s1"
-	portsEach  = 3 // of the server, and of an instance
+	portsEach  = 4 // of the server, and of an instance
 	// deadHost is what the server advertises. A client tries that address if its own is unresponsive,
 	// and would evade a partition if it led to the server.
 	deadHost = "127.0.0.2"
@@ -121,7 +121,9 @@ func (c *cluster) addInstance(ctx context.Context, config *Config, dir rundir.Di
 			return err
 		}
 	}
-	in.process = process{name: name, log: filepath.Join(folder, "stdout.log"), env: []string{"BERTH_SERVER=" + server}, all: c.processes}
+	// An agent would choose any free port for its peers, and its member could not be recognized.
+	env := []string{"BERTH_SERVER=" + server, "BERTH_PEER_LISTEN=" + loopback(in.port+3)}
+	in.process = process{name: name, log: filepath.Join(folder, "stdout.log"), env: env, all: c.processes}
 	fill := strings.NewReplacer("{name}", name, "{run}", runID, "{server}", server, "{database}", database,
 		"{listen}", in.listen(), "{port2}", strconv.Itoa(in.port+1), "{port3}", strconv.Itoa(in.port+2))
 	in.args = config.fillCommand(fill)

@@ -25,7 +25,7 @@ const (
 // instance is one copy of the user's service.
 type instance struct {
 	process
-	port   int                // of {listen}; {port2} and {port3} follow it
+	port   int                // of {listen}; {port2}, {port3} and an agent's port for peers follow it
 	link   holdproxy.Link     // to the server
 	member placement.MemberID // the name under which it has joined
 	next   *instance          // the instances form a ring

@@ -52,6 +52,12 @@ func PortOf(address string) string {
 	return port
 }
 
+// IsLoopback reports whether a host is certain to be on loopback.
+func IsLoopback(host string) bool {
+	ip, _ := netip.ParseAddr(host)
+	return host == "localhost" || ip.IsLoopback()
+}
+
 // socketPathMax is the length of sun_path, without its terminator.
 const socketPathMax = 107
 
@@ -66,9 +72,7 @@ func ParseAddress(text string) (Address, error) {
 	}
 	text = strings.TrimSuffix(strings.TrimPrefix(text, "http://"), "/")
 	host, _, _ := net.SplitHostPort(text)
-	ip, _ := netip.ParseAddr(host)
-	isLoopback := host == "localhost" || ip.IsLoopback()
-	if port := PortOf(text); port == "" || port == "0" || !isLoopback {
+	if port := PortOf(text); port == "" || port == "0" || !IsLoopback(host) {
 		return Address{}, errors.New("must be a loopback address such as 127.0.0.1:3000, or unix:PATH")
 	}
 	return Address{"tcp", text}, nil

@@ -8,7 +8,6 @@ import (
 
 	"github.com/berth/berth/cmd/internal/connpool"
 	"github.com/berth/berth/cmd/internal/proctree"
-	"github.com/berth/berth/internal/ctxtime"
 )
 
 const dialTimeout = 2 * time.Second
@@ -24,7 +23,9 @@ type Host interface {
 	DialService(ctx context.Context, network, address string) (net.Conn, error)
 	// UnreadBytes measures what the service has yet to read from such a connection.
 	UnreadBytes(net.Conn) int
-	// Workers returns the pids of the processes that serve the service's address.
+	// ExposedAddress returns an address beyond loopback at which the service's port is open, or "".
+	ExposedAddress(ctx context.Context) string
+	// Workers returns the pids of the processes that accept the service's connections, if it finds several.
 	Workers(ctx context.Context) []int
 }
 
@@ -54,7 +55,7 @@ func (osHost) Listen(address string) (net.Listener, error) { return net.Listen("
 
 func (h osHost) StartService(ctx context.Context, env []string, onExit func(int)) (Process, error) {
 	if err := h.upstream.claim(ctx); err != nil {
-		if pids := h.Workers(ctx); len(pids) > 0 {
+		if pids := proctree.Servers(h.serviceAddress(ctx)); len(pids) > 0 {
 			err = fmt.Errorf("%w (pids %v, perhaps left by an agent that was killed)", err, pids)
 		}
 		return nil, err
@@ -74,22 +75,24 @@ func (h osHost) DialService(ctx context.Context, _, _ string) (net.Conn, error) 
 	return h.dialer.Dial(ctx)
 }
 
-// Workers opens some connections first, because the workers of Node.js hold no socket until their
-// parent passes them one. It holds them only briefly, because they block a service with one thread.
-func (h osHost) Workers(ctx context.Context) []int {
-	const connections, connectTime, acceptTime = 4, 50 * time.Millisecond, 20 * time.Millisecond
-	first, err := h.DialService(ctx, "", "")
+func (h osHost) ExposedAddress(ctx context.Context) string {
+	if h.upstream.Network != "tcp" {
+		return ""
+	}
+	address, ok := h.serviceAddress(ctx).(*net.TCPAddr)
+	if !ok {
+		return ""
+	}
+	return proctree.ExposedListener(address)
+}
+
+// serviceAddress returns the address that a connection reaches, or nil. Unlike --upstream, it has no
+// host name, and a socket's path is as its listener has spelled it.
+func (h osHost) serviceAddress(ctx context.Context) net.Addr {
+	conn, err := h.DialService(ctx, "", "")
 	if err != nil {
 		return nil
 	}
-	defer func() { _ = first.Close() }()
-	connecting, cancel := context.WithTimeout(ctx, connectTime)
-	defer cancel()
-	for range connections - 1 {
-		if conn, err := h.dialer.Dial(connecting); err == nil {
-			defer func() { _ = conn.Close() }()
-		}
-	}
-	ctxtime.Wait(ctx, acceptTime)
-	return proctree.Servers(first.RemoteAddr())
+	defer func() { _ = conn.Close() }()
+	return conn.RemoteAddr()
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/berth/berth/cmd/internal/proctree"
 )
 
 func TestUpstream_FullBacklog(t *testing.T) {
@@ -38,8 +40,9 @@ func TestUpstream_FullBacklog(t *testing.T) {
 		}
 		_ = syscall.Listen(fd, 2) // room for one connection, which would block a service with one thread
 		begin := time.Now()
-		if pids := NewHost(nil, u, 0).Workers(t.Context()); len(pids) != 1 || time.Since(begin) > 200*time.Millisecond {
-			t.Errorf("got the workers %v after %v, want one within 200ms", pids, time.Since(begin))
+		NewHost(nil, u, 0).(osHost).searchOnce(t.Context(), &proctree.WorkerSearch{})
+		if took := time.Since(begin); took > 200*time.Millisecond {
+			t.Errorf("a round of the search for workers took %v, want at most 200ms", took)
 		}
 	})
 }

@@ -9,9 +9,8 @@
 //   no-order            it checks the epoch, but ioredis resends a command whose first copy can arrive late
 //   increment           it numbers its calls as order.lua does, and increments, so a resent call counts twice
 //   read-skips-new-key  a read does not claim a key that has no row, but keeps its empty copy
-//   two-workers         two processes share the port, and each has its own copies
+//   two-workers         connections alternate between two sets of copies, as with workers that the agent has missed
 
-import cluster from "node:cluster";
 import { createServer } from "node:http";
 import { Redis } from "ioredis";
 
@@ -26,10 +25,12 @@ const FENCE = `
 const SKIP_NEW_KEY = "if redis.call('EXISTS', KEYS[1]) == 0 then return 0 end";
 const SET = "redis.call('HSET', KEYS[1], 'count', ARGV[2])";
 
-/** @type {Map<string, {epoch: string, count: number}>} */
-const counters = new Map();
-/** @type {Map<string, Promise<unknown>>} */
-const queues = new Map();
+/** @typedef {{counters: Map<string, {epoch: string, count: number}>, queues: Map<string, Promise<unknown>>}} Worker */
+/** @type {() => Worker} */
+const newWorker = () => ({ counters: new Map(), queues: new Map() });
+const [first, second] = [newWorker(), newWorker()];
+/** @type {WeakSet<object>} */
+const connectionsOfSecond = new WeakSet();
 
 /** @type {(key: string, epoch: string, count: number) => Promise<unknown>} */
 function save(key, epoch, count) {
@@ -40,8 +41,8 @@ function save(key, epoch, count) {
   return redis.eval(`${FENCE} ${write}`, 1, key, epoch, count);
 }
 
-/** @type {(key: string, epoch: string, increment: boolean) => Promise<number>} */
-async function serve(key, epoch, increment) {
+/** @type {(worker: Worker, key: string, epoch: string, increment: boolean) => Promise<number>} */
+async function serve({ counters }, key, epoch, increment) {
   let counter = counters.get(key);
   if (!counter || (counter.epoch !== epoch && bug !== "stale-cache")) {
     const skip = bug === "read-skips-new-key" && !increment ? SKIP_NEW_KEY : "";
@@ -59,24 +60,24 @@ const server = createServer((request, response) => {
   const key = request.headers["berth-identity"];
   if (typeof key !== "string") return void response.writeHead(404).end();
   const epoch = String(request.headers["berth-epoch"]).padStart(20, "0");
-  const turn = (queues.get(key) ?? Promise.resolve())
-    .then(() => serve(key, epoch, request.method === "POST"))
+  const worker = connectionsOfSecond.has(request.socket) ? second : first;
+  const turn = (worker.queues.get(key) ?? Promise.resolve())
+    .then(() => serve(worker, key, epoch, request.method === "POST"))
     .then((count) => response.end(`${count}\n`))
     .catch((error) => {
-      counters.delete(key);
+      worker.counters.delete(key);
       response.writeHead(500).end(error.message);
     });
-  if (bug !== "no-queue") queues.set(key, turn);
+  if (bug !== "no-queue") worker.queues.set(key, turn);
 });
 
-if (bug === "two-workers" && cluster.isPrimary) {
-  cluster.fork();
-  cluster.fork();
-} else {
-  server.listen(Number(port), "127.0.0.1");
-}
+let connections = 0;
+server.on("connection", (socket) => {
+  if (bug === "two-workers" && ++connections % 2 === 0) connectionsOfSecond.add(socket);
+});
+server.listen(Number(port), "127.0.0.1");
 
 process.on("SIGTERM", async () => {
-  if (bug === "save-at-shutdown") await Promise.allSettled([...counters].map(([key, c]) => save(key, c.epoch, c.count)));
+  if (bug === "save-at-shutdown") await Promise.allSettled([...first.counters].map(([key, c]) => save(key, c.epoch, c.count)));
   process.exit(0);
 });

@@ -1,0 +1,45 @@
+package connpool
+
+import (
+	"net"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// AcceptedInode returns the inode of the other end of conn, which must be on this machine. It returns
+// 0 if no process has accepted the connection yet, or the kernel lacks sock_diag(7).
+func AcceptedInode(conn net.Conn) uint32 {
+	if peer, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
+		state, _ := queryTCP(peer, conn.LocalAddr().(*net.TCPAddr))
+		return state.Inode
+	}
+	var own unix.Stat_t
+	if socket, ok := conn.(syscall.Conn); ok {
+		if raw, err := socket.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { _ = unix.Fstat(int(fd), &own) }) // no socket has inode 0
+		}
+	}
+	return unixPeer(uint32(own.Ino))
+}
+
+// unixPeer returns the inode of the socket to which a Unix socket is connected, or 0.
+func unixPeer(inode uint32) uint32 {
+	const showPeer, attributePeer = 4, 2 // UDIAG_SHOW_PEER and UNIX_DIAG_PEER
+
+	req := struct { // unix_diag_req
+		Family      uint8
+		_           [7]byte
+		Inode, Show uint32
+		Cookie      int64
+	}{Family: unix.AF_UNIX, Inode: inode, Show: showPeer, Cookie: anyCookie}
+	var resp struct { // unix_diag_msg, and its first attribute
+		_            [16]byte
+		_, Attribute uint16
+		Peer         uint32
+	}
+	if !querySocket(req, &resp) || resp.Attribute != attributePeer {
+		return 0
+	}
+	return resp.Peer
+}
