@@ -29,8 +29,8 @@ type readinessCheck struct {
 // readyTimeout bounds the lookup that /readyz performs.
 const readyTimeout = time.Second
 
-// readinessChecks checks whether this server can serve clients now. It is the only definition of ready:
-// /readyz, the gRPC health service and the cluster's status all use it. checkRead is the last check,
+// readinessChecks checks whether this server can serve clients now. /readyz, the gRPC health service
+// and the cluster's status all use it. checkRead is the last check,
 // and exclude may be nil.
 func (n *Node) readinessChecks(checkRead func() (bool, string), exclude map[string]bool) []readinessCheck {
 	var list []readinessCheck
@@ -124,7 +124,8 @@ func (n *Node) checkLag() (ok bool, detail string) {
 	return g != nil && g.Lag() < readyTimeout, ""
 }
 
-// Ready returns nil if the checks of /readyz pass, and otherwise describes the first that fails.
+// Ready returns nil if the checks of /readyz pass, and otherwise describes the first that fails. It omits
+// the check "roles", which only halts a rollout.
 func (n *Node) Ready(ctx context.Context) error {
 	// The read comes last, and only if it is needed: on a server that is not ready, it takes readyTimeout.
 	list := n.readinessChecks(nil, map[string]bool{"lookup": true})
@@ -150,7 +151,8 @@ func (n *Node) WaitsForPeers() bool {
 	return leader == ""
 }
 
-// problems returns what keeps the server from forming or joining its cluster, each with the next step.
+// problems returns what keeps the server from forming or joining its cluster, and the callers that it
+// refuses for lack of a role, each with the next step.
 func (n *Node) problems() (list []string) {
 	if rivals := n.bootstrap.Rivals(); rivals != "" {
 		list = append(list, rivals)
@@ -163,6 +165,9 @@ func (n *Node) problems() (list []string) {
 		if cause := n.loopback.cause.Load(); cause != nil {
 			list = append(list, "is unreachable from other machines: "+*cause+"; listen on :PORT, and pass the host in --advertise")
 		}
+	}
+	if refusals := n.refusalProblem(); refusals != "" {
+		list = append(list, refusals)
 	}
 	for i := range list {
 		list[i] = n.config.Name + " " + list[i]
@@ -188,6 +193,9 @@ func (n *Node) serveReadyz(w http.ResponseWriter, r *http.Request) {
 		excluded[name] = true
 	}
 	list := n.readinessChecks(n.checkLookup(r.Context()), excluded)
+	if n.roles.Required && !excluded["roles"] && allOK(list) {
+		list = append(list, n.checkRoles(r.Context()))
+	}
 	var b strings.Builder
 	if q.Has("verbose") || !allOK(list) {
 		for _, c := range list {

@@ -39,6 +39,7 @@ cluster, with the cause and the next step, and addresses that belong to separate
 A cluster is healthy if every server passes the checks of its /readyz, and the voters reach each other.
 If it has three or more voters, you can then stop any one of them. In JSON, "health" has the verdict,
 such as HEALTHY or DEGRADED, while "healthy" only means that a majority is reachable.
+A caller that a server refuses for lack of a role is a problem too, for 15s after its last call.
 
 The exit status is 4 if no server responds, or if a majority responds but has no leader. It is 8 if
 only a minority responds, or if the servers have any other problem.

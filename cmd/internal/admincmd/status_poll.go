@@ -191,6 +191,10 @@ func (p serverPoll) amend(resp *apiv1.StatusResponse, pinned bool) {
 	}
 	for _, s := range p {
 		switch {
+		case errors.Is(s.err, lookupclient.ErrPermissionDenied): // the leader admits it, but a rollout would end that
+			resp.Problems = append(resp.Problems, fmt.Sprintf("%s refuses this command's certificate: %v; "+
+				"issue it with berth certs --role, or give the servers --grant ROLE=PATTERN", s.address, s.err))
+			continue
 		case s.err != nil:
 			warn(s.describeFailure())
 			continue

@@ -89,3 +89,13 @@ func TestServerPoll_RemovedServerMakesNoMajority(t *testing.T) {
 		t.Errorf("got %q, want one line, which first advises to start s1", advice)
 	}
 }
+
+// The leader may admit an operator's certificate that an upgraded server refuses.
+func TestAmend_RefusedOperator(t *testing.T) {
+	refusal := &lookupclient.Error{Reason: apiv1.ReasonPermissionDenied, Message: `caller "alice" has no role`}
+	got := &apiv1.StatusResponse{Cluster: "A"}
+	serverPoll{{address: "s1:7420", err: refusal}}.amend(got, false)
+	if len(got.Problems) != 1 || !strings.Contains(got.Problems[0], `"alice"`) || !strings.Contains(got.Problems[0], "--grant") {
+		t.Errorf("got %v, want a problem with the caller and the step", got)
+	}
+}

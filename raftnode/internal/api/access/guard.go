@@ -27,11 +27,16 @@ type Config struct {
 type Guard struct {
 	config   Config
 	refusals *throttle.Limiter[refusalKey]
+	roleless rolelessCallers
 }
 
 // NewGuard returns a Guard.
 func NewGuard(c Config) *Guard {
-	return &Guard{config: c, refusals: throttle.New[refusalKey](c.LogInterval)}
+	return &Guard{
+		config:   c,
+		refusals: throttle.New[refusalKey](c.LogInterval),
+		roleless: rolelessCallers{refused: map[string]time.Time{}},
+	}
 }
 
 // Identify returns the caller that a verified certificate describes.
@@ -54,10 +59,11 @@ func (g *Guard) AdmitServer(certificate *x509.Certificate) error {
 // authorize checks a call that a client sent to this server.
 func (g *Guard) authorize(c *Caller, method string, req any) error {
 	lacksRole := c.Role == role.None && g.config.Roles.Required
-	if c.Unknown || lacksRole {
-		if needed(method) != role.None {
-			return c.mayNotCall(method)
+	if (c.Unknown || lacksRole) && needed(method) != role.None {
+		if c.ID != "" { // otherwise it has no certificate
+			g.roleless.record(c.ID)
 		}
+		return c.mayNotCall(method)
 	}
 	return c.Authorize(method, req)
 }

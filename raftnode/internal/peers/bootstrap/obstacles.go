@@ -60,6 +60,8 @@ func (f probeFailure) describe() string {
 		strings.Contains(text, "IP SANs"),
 		strings.Contains(text, "not valid for any names"):
 		next = origin + " must name a host in that server's certificate: correct it, or issue a certificate with that --host"
+	case strings.Contains(text, "has the role none"):
+		next = "issue that server's certificate with berth certs --host, or give every server --grant server=PATTERN"
 	case mtls.Failed(f.err) && strings.Contains(text, "certificate"):
 		next = "each server needs a valid server certificate from the same CA: check --tls-cert and --tls-ca on both"
 	case errors.Is(f.err, syscall.ECONNREFUSED), network != nil && network.Op == "dial":
