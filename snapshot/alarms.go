@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
+	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
 
 // AlarmDueMax is the latest time of an alarm: the end of the year 9999, in Unix milliseconds.

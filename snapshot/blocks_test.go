@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
+	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
 
 func blocked(key string) Subject {

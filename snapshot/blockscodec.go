@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
+	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
 
 // Maximum lengths of a block's strings, in bytes.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
+	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
 
 var update = flag.Bool("update", false, "write golden files that are missing")

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
+	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
 
 // Encode writes the view to w in the format that FORMAT.md specifies. It can run concurrently with

@@ -6,7 +6,7 @@ import (
 	"iter"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
+	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
 
 // KeptMax is the maximum number of kept identities. The leader checks all of them about once a

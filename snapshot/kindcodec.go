@@ -2,7 +2,7 @@ package snapshot
 
 import (
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
+	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
 
 // kindMessage encodes a kind. s is zero for a kind with default settings.

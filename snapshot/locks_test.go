@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
+	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
 
 // lockModel is a simple reference implementation of sessions and locks. A lock is a list of claims,

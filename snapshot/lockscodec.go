@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
+	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
 
 // This file encodes and decodes sessions and locks.

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/berth/berth/snapshot/snapshotpb"
+	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
 
 // At any write rate, When returns an interval that contains the true time and is small relative to

@@ -1,6 +1,6 @@
 package snapshot
 
-import "github.com/berth/berth/snapshot/snapshotpb"
+import "github.com/berth/berth/snapshot/internal/snapshotpb"
 
 func (v *View) encodeTimeline(f *frameWriter) error {
 	if len(v.timeline.marks) == 0 {

@@ -2,7 +2,7 @@
 import js from "@eslint/js";
 import globals from "globals";
 
-const browserFiles = ["raftnode/internal/httpapi/console/static/**", "jepsen-lite/report/**", "examples/rooms/public/**"];
+const browserFiles = ["raftnode/internal/httpapi/console/static/**", "jepsen-lite/internal/report/**", "examples/rooms/public/**"];
 
 export default [
   js.configs.recommended,

@@ -11,7 +11,7 @@ model: ## Faults: model-check the lease protocol within the bounds in docs/inter
 	TEST_LONG=1 $(GO) test ./raftnode/lease -count=1 -v -timeout 4h -run TestModel_ -model
 
 determinism: ## Faults: check that a simulation seed gives the same trace in different processes: about a minute
-	$(GO) test -count=1 -tags determinism -run OneTrace ./jepsen-lite/sim
+	$(GO) test -count=1 -tags determinism -run OneTrace ./jepsen-lite/internal/sim
 
 sim: ## Faults: simulate clusters in virtual time: SEEDS seeds starting at FIRST (default: new seeds); MUTANT=name injects a bug
 	@$(GO) build -o $(CACHE)/sim ./jepsen-lite/cmd/sim
@@ -48,7 +48,7 @@ faults: ## Faults: run SEEDS (default 200) new simulation seeds, then process an
 		$(GO) test -count=1 -tags system -v -run '^(TestRun_ProcessFaults|TestRun_Partition)$$' ./jepsen-lite/runner)
 
 # Each mutant starts with the simulation seed that detected it last time. A full run updates the file.
-MUTANT_SEEDS := jepsen-lite/mutants/seeds.json
+MUTANT_SEEDS := jepsen-lite/internal/mutants/seeds.json
 
 mutants: ## Faults: check that the fault tests detect deliberate bugs: about 40 minutes, root, Linux; SAMPLE=n or ONLY=names runs fewer; RUNS=n measures detection rates instead
 ifdef RUNS

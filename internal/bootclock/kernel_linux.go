@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readKernel reads CLOCK_BOOTTIME. Package jepsen-lite/clockskew patches this file.
+// readKernel reads CLOCK_BOOTTIME. Package jepsen-lite/internal/clockskew patches this file.
 func readKernel() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

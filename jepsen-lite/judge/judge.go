@@ -21,8 +21,8 @@ import (
 
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/report"
 	"github.com/berth/berth/jepsen-lite/replay"
-	"github.com/berth/berth/jepsen-lite/report"
 	"github.com/berth/berth/jepsen-lite/rundir"
 )
 

@@ -21,7 +21,7 @@ import (
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/internal/testing/must"
-	"github.com/berth/berth/jepsen-lite/overlay"
+	"github.com/berth/berth/jepsen-lite/internal/overlay"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

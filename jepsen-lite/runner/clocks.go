@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/scratch"
-	"github.com/berth/berth/jepsen-lite/clockskew"
+	"github.com/berth/berth/jepsen-lite/internal/clockskew"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
 

@@ -21,8 +21,8 @@ import (
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 	"github.com/berth/berth/jepsen-lite/nemesis"
-	"github.com/berth/berth/jepsen-lite/procs"
 	"github.com/berth/berth/jepsen-lite/rundir"
 	"github.com/berth/berth/lookupclient/apiv1"
 )

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/berth/berth/internal/testing/must"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 	"github.com/berth/berth/jepsen-lite/lossyfs"
 	"github.com/berth/berth/jepsen-lite/nemesis"
-	"github.com/berth/berth/jepsen-lite/procs"
 )
 
 // Each disk fault maps to a file system fault, and two faults combine.

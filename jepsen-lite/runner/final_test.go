@@ -15,7 +15,7 @@ import (
 
 	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
-	"github.com/berth/berth/jepsen-lite/procs"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 	"github.com/berth/berth/jepsen-lite/workload"
 	"github.com/berth/berth/lookupclient/apiv1"
 )

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 	"github.com/berth/berth/jepsen-lite/nemesis"
-	"github.com/berth/berth/jepsen-lite/procs"
 	"github.com/berth/berth/jepsen-lite/switchnet"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 	"github.com/berth/berth/jepsen-lite/lossyfs"
-	"github.com/berth/berth/jepsen-lite/procs"
 )
 
 // A process or thread that is about to exit, as a thread is just after its goroutine returns, is

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 	"github.com/berth/berth/jepsen-lite/nemesis"
-	"github.com/berth/berth/jepsen-lite/procs"
 )
 
 // proxiedRaft is where a server behind a proxy listens, on the loopback interface of its own host.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
-	"github.com/berth/berth/jepsen-lite/procs"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 	"github.com/berth/berth/jepsen-lite/workload"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"

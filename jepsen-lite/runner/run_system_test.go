@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 	"github.com/berth/berth/jepsen-lite/switchnet"
 )

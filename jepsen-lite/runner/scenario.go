@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/incident"
+	"github.com/berth/berth/jepsen-lite/internal/incident"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 	"github.com/berth/berth/jepsen-lite/nemesis"
-	"github.com/berth/berth/jepsen-lite/procs"
 )
 
 // worker is a process and the run's bookkeeping for it.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 	"github.com/berth/berth/jepsen-lite/nemesis"
-	"github.com/berth/berth/jepsen-lite/procs"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/berth/berth/jepsen-lite/procs"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 )
 
 // bridge connects hosts without TAP devices. It is a kernel bridge in a private namespace, with a

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/berth/berth/jepsen-lite/procs"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 )
 
 // Host is a host in a [Network]. It consists of a network namespace and a thread in that namespace.

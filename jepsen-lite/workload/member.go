@@ -12,7 +12,7 @@ import (
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
-	"github.com/berth/berth/jepsen-lite/incident"
+	"github.com/berth/berth/jepsen-lite/internal/incident"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

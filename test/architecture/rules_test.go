@@ -161,7 +161,7 @@ func TestVerifyLeader(t *testing.T) {
 }
 
 func TestPackageDocs(t *testing.T) {
-	generated := []string{"snapshot/snapshotpb", "fsm/commandpb", "lookupclient/apiv1", "raftnode/internal/peers/peerv1", "raftnode/internal/httpapi/gateway"}
+	generated := []string{"snapshot/internal/snapshotpb", "fsm/commandpb", "lookupclient/apiv1", "raftnode/internal/peers/peerv1", "raftnode/internal/httpapi/gateway"}
 	for _, p := range packages(t) {
 		if slices.Contains(generated, p.name()) {
 			continue

@@ -58,7 +58,7 @@ var (
 )
 
 var jobs = []job{
-	{"snapshot/snapshotpb/snapshot.proto", []plugin{messages}},
+	{"snapshot/internal/snapshotpb/snapshot.proto", []plugin{messages}},
 	{"fsm/commandpb/command.proto", []plugin{messages}},
 	{"raftnode/internal/peers/peerv1/peer.proto", []plugin{messages, services}},
 	{"lookupclient/apiv1/berth.proto", []plugin{messages, services, gateway, openAPI}},

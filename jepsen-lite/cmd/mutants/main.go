@@ -1,5 +1,5 @@
 // Command mutants checks that the fault tests detect bugs. It builds each mutant in package
-// jepsen-lite/mutants and runs the simulation, a scenario or a test until one of the mutant's
+// jepsen-lite/internal/mutants and runs the simulation, a scenario or a test until one of the mutant's
 // checkers reports a violation. It then prints how each mutant was detected. It fails if a mutant
 // survives without a documented reason, or if a checker reports a violation in the unmodified code.
 //
@@ -23,7 +23,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/scratch"
-	"github.com/berth/berth/jepsen-lite/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
 )
 
 func main() {

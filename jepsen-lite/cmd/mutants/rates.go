@@ -18,7 +18,7 @@ import (
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/internal/faultrun"
-	"github.com/berth/berth/jepsen-lite/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
 )
 
 // This file measures how often a scenario, run as a user would, detects the bugs that it exists for.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
 	"github.com/berth/berth/jepsen-lite/runner"
 )
 

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/berth/berth/jepsen-lite/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
 )
 
 // A new mutant must be run once. To record its seed, pass -only NAME -write with the seed file.
 func TestSeedFile_MatchesMutants(t *testing.T) {
-	seeds, err := readSeeds("../../mutants/seeds.json")
+	seeds, err := readSeeds("../../internal/mutants/seeds.json")
 	if err != nil {
 		t.Fatal(err)
 	}

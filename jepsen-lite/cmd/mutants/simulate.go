@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/mutants"
-	"github.com/berth/berth/jepsen-lite/procs"
-	"github.com/berth/berth/jepsen-lite/sim"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
+	"github.com/berth/berth/jepsen-lite/internal/sim"
 )
 
 const (

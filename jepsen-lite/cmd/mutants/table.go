@@ -5,7 +5,7 @@ import (
 	"os"
 	"text/tabwriter"
 
-	"github.com/berth/berth/jepsen-lite/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
 )
 
 // verdict describes how the mutant was detected.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/testing/longtest"
-	"github.com/berth/berth/jepsen-lite/mutants"
-	"github.com/berth/berth/jepsen-lite/procs"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 )
 
 // testTimeout limits a mutant's test.

@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/berth/berth/jepsen-lite/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
 )
 
 // The report shows the first failure message of a test, not the lines around it.

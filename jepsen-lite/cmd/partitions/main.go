@@ -21,7 +21,7 @@ import (
 
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/jepsen-lite/internal/faultrun"
-	"github.com/berth/berth/jepsen-lite/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
 )
 
 // exitInterrupted is the exit status after Ctrl-C.
@@ -61,7 +61,7 @@ func (t *partitionTest) run(ctx context.Context, mutant string) (err error) {
 		all := mutants.All()
 		i := slices.IndexFunc(all, func(m mutants.Mutant) bool { return m.Name == mutant })
 		if i < 0 {
-			return fmt.Errorf("unknown mutant %q: see jepsen-lite/mutants", mutant)
+			return fmt.Errorf("unknown mutant %q: see jepsen-lite/internal/mutants", mutant)
 		}
 		t.mutant = all[i]
 		fmt.Printf("Building berth with a bug: %s.\n", t.mutant.About)
@@ -109,7 +109,7 @@ func (t *partitionTest) runProcesses(ctx context.Context) (*faultrun.Result, err
 // compile everything again, with a patched runtime.
 func (t *partitionTest) simulate(ctx context.Context) error {
 	binary := filepath.Join(t.buildDir, "sim.test")
-	t.mutant.Package = "jepsen-lite/sim"
+	t.mutant.Package = "jepsen-lite/internal/sim"
 	if err := t.mutant.BuildTest(ctx, ".", binary); err != nil {
 		return err
 	}

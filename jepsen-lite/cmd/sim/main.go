@@ -1,4 +1,4 @@
-// Command sim runs seeds of package jepsen-lite/sim deterministically, each in its own process. It
+// Command sim runs seeds of package jepsen-lite/internal/sim deterministically, each in its own process. It
 // shrinks a failing seed by rerunning it with fewer faults for as long as it still fails, and
 // prints the remaining faults and the command that reproduces the failure. Run it in the module's
 // root directory.
@@ -21,9 +21,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/berth/berth/internal/scratch"
-	"github.com/berth/berth/jepsen-lite/mutants"
-	"github.com/berth/berth/jepsen-lite/procs"
-	"github.com/berth/berth/jepsen-lite/sim"
+	"github.com/berth/berth/jepsen-lite/internal/mutants"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
+	"github.com/berth/berth/jepsen-lite/internal/sim"
 )
 
 func main() {

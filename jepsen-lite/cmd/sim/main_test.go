@@ -12,8 +12,8 @@ import (
 
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/sim"
 	"github.com/berth/berth/jepsen-lite/replay"
-	"github.com/berth/berth/jepsen-lite/sim"
 )
 
 // A seed that is killed or runs out of space has not failed. It is not shrunk, and the error names

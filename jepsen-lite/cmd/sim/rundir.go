@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/berth/berth/jepsen-lite/check"
+	"github.com/berth/berth/jepsen-lite/internal/sim"
 	"github.com/berth/berth/jepsen-lite/judge"
 	"github.com/berth/berth/jepsen-lite/rundir"
-	"github.com/berth/berth/jepsen-lite/sim"
 )
 
 // saveFailure creates a run directory for a failed seed, and returns a line that names its report.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/berth/berth/jepsen-lite/sim"
+	"github.com/berth/berth/jepsen-lite/internal/sim"
 )
 
 // minimize omits as many of n faults as it can while the run still fails. out lists the faults that

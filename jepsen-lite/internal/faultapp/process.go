@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/berth/berth/internal/child"
-	"github.com/berth/berth/jepsen-lite/procs"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 )
 
 // markVariable is in the environment of each process of a run, as RUN/NAME/. A process group would

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/mod/modfile"
 
-	"github.com/berth/berth/jepsen-lite/overlay"
+	"github.com/berth/berth/jepsen-lite/internal/overlay"
 )
 
 // ErrUnsupported is returned by [Build] on platforms for which there are no runtime patches.

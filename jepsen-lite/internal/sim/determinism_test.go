@@ -24,7 +24,7 @@ var (
 // and the machine's load. A different seed produces a different trace.
 func TestBuild_OneSeed_OneTrace(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "sim.test")
-	if err := Build(t.Context(), "../..", binary); err != nil {
+	if err := Build(t.Context(), "../../..", binary); err != nil {
 		t.Fatal(err)
 	}
 	elsewhere := filepath.Join(t.TempDir(), "the-same-program-at-a-path-that-is-a-lot-longer-than-that-of-the-first.test")

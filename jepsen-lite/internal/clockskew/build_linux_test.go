@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/internal/testing/must"
-	"github.com/berth/berth/jepsen-lite/overlay"
+	"github.com/berth/berth/jepsen-lite/internal/overlay"
 )
 
 // If a lease clock moved and the build ignored that, the clock scenarios would run with a lease
@@ -29,7 +29,7 @@ func TestPatch_MovedClockFile(t *testing.T) {
 			root := t.TempDir()
 			files := map[string][]byte{"go.mod": []byte("module " + tt.module + "\n\ngo 1.26\n")}
 			for _, name := range tt.present {
-				b, err := os.ReadFile(filepath.Join("../..", name))
+				b, err := os.ReadFile(filepath.Join("../../..", name))
 				must.Succeed(t, err)
 				files[name] = b
 			}
@@ -73,7 +73,7 @@ func TestBuild_RejectsUnknownRuntime(t *testing.T) {
 	for _, p := range patches {
 		var f overlay.Files
 		must.Succeed(t, f.Patch(filepath.Join(dir, p.file), p.pattern, "// gone\n"))
-		err := Build(t.Context(), Config{Root: "../..", Package: "jepsen-lite/clockskew/testdata/measure", Output: filepath.Join(t.TempDir(), "x"), Files: &f})
+		err := Build(t.Context(), Config{Root: "../../..", Package: "jepsen-lite/internal/clockskew/testdata/measure", Output: filepath.Join(t.TempDir(), "x"), Files: &f})
 		if e, ok := errors.AsType[*overlay.PatternError](err); !ok || e.Pattern != p.pattern {
 			t.Errorf("without %q: got %v, want an error with that pattern", p.pattern, err)
 		}

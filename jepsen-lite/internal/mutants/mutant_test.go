@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/berth/berth/jepsen-lite/overlay"
+	"github.com/berth/berth/jepsen-lite/internal/overlay"
 )
 
 // Every patch must apply. A change to the patched code must update the mutant too.
@@ -13,11 +13,11 @@ func TestAll_PatchesApply(t *testing.T) {
 	for _, m := range All() {
 		var files overlay.Files
 		for _, p := range m.patches {
-			if err := files.Patch(filepath.Join("../..", p.file), p.text, p.with); err != nil {
+			if err := files.Patch(filepath.Join("../../..", p.file), p.text, p.with); err != nil {
 				t.Errorf("%s: %v", m.Name, err)
 			}
 		}
-		source, err := raftDir("../..")
+		source, err := raftDir("../../..")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/overlay"
+	"github.com/berth/berth/jepsen-lite/internal/overlay"
 )
 
 // Source files that the build adds to runtime, runtime/debug and this package.
@@ -101,13 +101,13 @@ func Build(ctx context.Context, root, output string) error {
 // BuildWith is like [Build], but also applies the overlay f and passes args to go test -c, which
 // runs in root.
 func BuildWith(ctx context.Context, root, output string, f overlay.Files, args ...string) error {
-	if err := addDeterminism(&f, filepath.Join(root, "jepsen-lite", "sim")); err != nil {
+	if err := addDeterminism(&f, filepath.Join(root, "jepsen-lite", "internal", "sim")); err != nil {
 		return err
 	}
 	// Go randomizes the heap's base address, which changes the order of maps with pointer keys.
 	env := []string{"GOEXPERIMENT=norandomizedheapbase64"}
 	// Every seed copies the binary, so leave out the debug information.
-	return f.Build(ctx, root, output, env, "test", slices.Concat([]string{"-c", "-ldflags=-w"}, args, []string{"./jepsen-lite/sim"})...)
+	return f.Build(ctx, root, output, env, "test", slices.Concat([]string{"-c", "-ldflags=-w"}, args, []string{"./jepsen-lite/internal/sim"})...)
 }
 
 // Arguments returns the command line with which a binary from [Build] runs one seed. drop is a

@@ -28,7 +28,7 @@ func TestIsProductCode(t *testing.T) {
 		"github.com/berth/berth/raftnode.(*Node).group":                                          true,
 		"github.com/berth/berth/raftnode/internal/consensus/raftgroup.(*Group).WhileLeads.func1": true,
 		"github.com/berth/berth/raftnode/raftnodetest.(*Network).Cut":                            false,
-		"github.com/berth/berth/jepsen-lite/sim.(*world).takes":                                  false,
+		"github.com/berth/berth/jepsen-lite/internal/sim.(*world).takes":                         false,
 		"github.com/berth/berth/lookupclient.(*Client).Lookup":                                   true,
 		"github.com/hashicorp/raft.(*Raft).Leader":                                                      false,
 		"google.golang.org/grpc/internal/transport.(*http2Client).Close":                                false,

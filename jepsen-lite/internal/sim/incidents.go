@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/incident"
+	"github.com/berth/berth/jepsen-lite/internal/incident"
 )
 
 const (

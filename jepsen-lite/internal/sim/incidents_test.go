@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/incident"
+	"github.com/berth/berth/jepsen-lite/internal/incident"
 )
 
 // The cluster recovers from each kind of incident in time.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/berth/berth/jepsen-lite/overlay"
+	"github.com/berth/berth/jepsen-lite/internal/overlay"
 )
 
 const raftModule = "github.com/hashicorp/raft"

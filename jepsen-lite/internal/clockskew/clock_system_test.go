@@ -26,7 +26,7 @@ func start(t *testing.T, c Clock) *measure {
 	t.Helper()
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "measure")
-	must.Succeed(t, Build(t.Context(), Config{Root: "../..", Package: "jepsen-lite/clockskew/testdata/measure", Output: binary}))
+	must.Succeed(t, Build(t.Context(), Config{Root: "../../..", Package: "jepsen-lite/internal/clockskew/testdata/measure", Output: binary}))
 	m := &measure{t: t, socket: filepath.Join(dir, "clock")}
 	p := exec.Command(binary)
 	p.Env = append(p.Environ(), Env(m.socket, c)...)

@@ -25,7 +25,7 @@ func TestBerth_ClockJumpExpiresLeases(t *testing.T) {
 	longtest.Skip(t)
 	dir := t.TempDir()
 	binary, socket := filepath.Join(dir, "berth"), filepath.Join(dir, "clock")
-	must.Succeed(t, Build(t.Context(), Config{Root: "../..", Package: "cmd/berth", Output: binary}))
+	must.Succeed(t, Build(t.Context(), Config{Root: "../../..", Package: "cmd/berth", Output: binary}))
 	address := freeport.Address(t)
 	var log bytes.Buffer
 	serve := child.Server{Name: "s1", DataDir: filepath.Join(dir, "s1"), Raft: "127.0.0.1:0", GRPC: address, HTTP: "127.0.0.1:0"}

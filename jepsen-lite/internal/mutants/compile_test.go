@@ -18,7 +18,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/berth/berth/jepsen-lite/overlay"
+	"github.com/berth/berth/jepsen-lite/internal/overlay"
 )
 
 // Building all mutants takes many minutes. Type-checking each patched package against the export
@@ -63,7 +63,7 @@ type typeChecker struct {
 
 func newTypeChecker(t *testing.T) *typeChecker {
 	t.Helper()
-	root, err := filepath.Abs("../..")
+	root, err := filepath.Abs("../../..")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/procs"
+	"github.com/berth/berth/jepsen-lite/internal/procs"
 )
 
 // Files is a set of replaced and added source files. The zero value is an empty set.

@@ -2,7 +2,7 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: snapshot/snapshotpb/snapshot.proto
+// source: snapshot/internal/snapshotpb/snapshot.proto
 
 // The protobuf messages of a snapshot file. FORMAT.md in package snapshot specifies the file
 // layout.
@@ -48,7 +48,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[0]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -60,7 +60,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[0]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -73,7 +73,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{0}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *Header) GetIndex() uint64 {
@@ -151,7 +151,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -163,7 +163,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[1]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -176,7 +176,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{1}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *Cluster) GetId() string {
@@ -256,7 +256,7 @@ type Rebalancer struct {
 
 func (x *Rebalancer) Reset() {
 	*x = Rebalancer{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -268,7 +268,7 @@ func (x *Rebalancer) String() string {
 func (*Rebalancer) ProtoMessage() {}
 
 func (x *Rebalancer) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -281,7 +281,7 @@ func (x *Rebalancer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalancer.ProtoReflect.Descriptor instead.
 func (*Rebalancer) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{2}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Rebalancer) GetPaused() bool {
@@ -330,7 +330,7 @@ type Slot struct {
 
 func (x *Slot) Reset() {
 	*x = Slot{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -342,7 +342,7 @@ func (x *Slot) String() string {
 func (*Slot) ProtoMessage() {}
 
 func (x *Slot) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -355,7 +355,7 @@ func (x *Slot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slot.ProtoReflect.Descriptor instead.
 func (*Slot) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{3}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Slot) GetSlot() uint32 {
@@ -400,7 +400,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -412,7 +412,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -425,7 +425,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{4}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Member) GetId() string {
@@ -537,7 +537,7 @@ type KindHealth struct {
 
 func (x *KindHealth) Reset() {
 	*x = KindHealth{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -549,7 +549,7 @@ func (x *KindHealth) String() string {
 func (*KindHealth) ProtoMessage() {}
 
 func (x *KindHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -562,7 +562,7 @@ func (x *KindHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindHealth.ProtoReflect.Descriptor instead.
 func (*KindHealth) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{5}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *KindHealth) GetKind() string {
@@ -589,7 +589,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -601,7 +601,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -614,7 +614,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{6}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Label) GetName() string {
@@ -661,7 +661,7 @@ type Kind struct {
 
 func (x *Kind) Reset() {
 	*x = Kind{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +673,7 @@ func (x *Kind) String() string {
 func (*Kind) ProtoMessage() {}
 
 func (x *Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +686,7 @@ func (x *Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kind.ProtoReflect.Descriptor instead.
 func (*Kind) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{7}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Kind) GetNumber() uint32 {
@@ -789,7 +789,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +801,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +814,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Server) GetName() string {
@@ -883,7 +883,7 @@ type Slots struct {
 
 func (x *Slots) Reset() {
 	*x = Slots{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +895,7 @@ func (x *Slots) String() string {
 func (*Slots) ProtoMessage() {}
 
 func (x *Slots) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +908,7 @@ func (x *Slots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slots.ProtoReflect.Descriptor instead.
 func (*Slots) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Slots) GetSlots() []*Slot {
@@ -927,7 +927,7 @@ type Kinds struct {
 
 func (x *Kinds) Reset() {
 	*x = Kinds{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +939,7 @@ func (x *Kinds) String() string {
 func (*Kinds) ProtoMessage() {}
 
 func (x *Kinds) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +952,7 @@ func (x *Kinds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kinds.ProtoReflect.Descriptor instead.
 func (*Kinds) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Kinds) GetKinds() []*Kind {
@@ -971,7 +971,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +983,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +996,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Servers) GetServers() []*Server {
@@ -1015,7 +1015,7 @@ type Results struct {
 
 func (x *Results) Reset() {
 	*x = Results{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1027,7 @@ func (x *Results) String() string {
 func (*Results) ProtoMessage() {}
 
 func (x *Results) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1040,7 @@ func (x *Results) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Results.ProtoReflect.Descriptor instead.
 func (*Results) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Results) GetResults() []*Result {
@@ -1059,7 +1059,7 @@ type Blocks struct {
 
 func (x *Blocks) Reset() {
 	*x = Blocks{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1071,7 @@ func (x *Blocks) String() string {
 func (*Blocks) ProtoMessage() {}
 
 func (x *Blocks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1084,7 @@ func (x *Blocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocks.ProtoReflect.Descriptor instead.
 func (*Blocks) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Blocks) GetBlocks() []*Block {
@@ -1103,7 +1103,7 @@ type Moves struct {
 
 func (x *Moves) Reset() {
 	*x = Moves{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1115,7 @@ func (x *Moves) String() string {
 func (*Moves) ProtoMessage() {}
 
 func (x *Moves) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1128,7 @@ func (x *Moves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Moves.ProtoReflect.Descriptor instead.
 func (*Moves) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Moves) GetMoves() []*Move {
@@ -1147,7 +1147,7 @@ type Crashes struct {
 
 func (x *Crashes) Reset() {
 	*x = Crashes{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1159,7 @@ func (x *Crashes) String() string {
 func (*Crashes) ProtoMessage() {}
 
 func (x *Crashes) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1172,7 @@ func (x *Crashes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Crashes.ProtoReflect.Descriptor instead.
 func (*Crashes) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Crashes) GetCrashes() []*Crash {
@@ -1199,7 +1199,7 @@ type Crash struct {
 
 func (x *Crash) Reset() {
 	*x = Crash{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1211,7 +1211,7 @@ func (x *Crash) String() string {
 func (*Crash) ProtoMessage() {}
 
 func (x *Crash) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1224,7 +1224,7 @@ func (x *Crash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Crash.ProtoReflect.Descriptor instead.
 func (*Crash) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{16}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Crash) GetKind() string {
@@ -1283,7 +1283,7 @@ type Block struct {
 
 func (x *Block) Reset() {
 	*x = Block{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1295,7 @@ func (x *Block) String() string {
 func (*Block) ProtoMessage() {}
 
 func (x *Block) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1308,7 @@ func (x *Block) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Block.ProtoReflect.Descriptor instead.
 func (*Block) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{17}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Block) GetMember() string {
@@ -1380,7 +1380,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1392,7 +1392,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1405,7 +1405,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{18}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Move) GetKind() string {
@@ -1439,7 +1439,7 @@ type KeptIdentities struct {
 
 func (x *KeptIdentities) Reset() {
 	*x = KeptIdentities{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1451,7 @@ func (x *KeptIdentities) String() string {
 func (*KeptIdentities) ProtoMessage() {}
 
 func (x *KeptIdentities) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1464,7 @@ func (x *KeptIdentities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptIdentities.ProtoReflect.Descriptor instead.
 func (*KeptIdentities) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *KeptIdentities) GetKept() []*Kept {
@@ -1492,7 +1492,7 @@ type Kept struct {
 
 func (x *Kept) Reset() {
 	*x = Kept{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1504,7 @@ func (x *Kept) String() string {
 func (*Kept) ProtoMessage() {}
 
 func (x *Kept) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1517,7 @@ func (x *Kept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kept.ProtoReflect.Descriptor instead.
 func (*Kept) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Kept) GetKind() string {
@@ -1579,7 +1579,7 @@ type Alarms struct {
 
 func (x *Alarms) Reset() {
 	*x = Alarms{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1591,7 @@ func (x *Alarms) String() string {
 func (*Alarms) ProtoMessage() {}
 
 func (x *Alarms) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1604,7 @@ func (x *Alarms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarms.ProtoReflect.Descriptor instead.
 func (*Alarms) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Alarms) GetAlarms() []*Alarm {
@@ -1629,7 +1629,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1641,7 +1641,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1654,7 +1654,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Alarm) GetKind() string {
@@ -1714,7 +1714,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1726,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1739,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Result) GetRequestId() []byte {
@@ -1864,7 +1864,7 @@ type Sessions struct {
 
 func (x *Sessions) Reset() {
 	*x = Sessions{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +1876,7 @@ func (x *Sessions) String() string {
 func (*Sessions) ProtoMessage() {}
 
 func (x *Sessions) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +1889,7 @@ func (x *Sessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sessions.ProtoReflect.Descriptor instead.
 func (*Sessions) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Sessions) GetSessions() []*Session {
@@ -1908,7 +1908,7 @@ type Locks struct {
 
 func (x *Locks) Reset() {
 	*x = Locks{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1920,7 +1920,7 @@ func (x *Locks) String() string {
 func (*Locks) ProtoMessage() {}
 
 func (x *Locks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1933,7 +1933,7 @@ func (x *Locks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Locks.ProtoReflect.Descriptor instead.
 func (*Locks) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{25}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Locks) GetLocks() []*Lock {
@@ -1958,7 +1958,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1970,7 +1970,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1983,7 +1983,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{26}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Session) GetId() uint64 {
@@ -2037,7 +2037,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2049,7 +2049,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2062,7 +2062,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{27}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Lock) GetName() string {
@@ -2110,7 +2110,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2122,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2135,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{28}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Claim) GetToken() uint64 {
@@ -2192,7 +2192,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2204,7 +2204,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2217,7 +2217,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{29}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Timeline) GetIndexes() []uint64 {
@@ -2234,11 +2234,11 @@ func (x *Timeline) GetTimesMs() []uint64 {
 	return nil
 }
 
-var File_snapshot_snapshotpb_snapshot_proto protoreflect.FileDescriptor
+var File_snapshot_internal_snapshotpb_snapshot_proto protoreflect.FileDescriptor
 
-const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
+const file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\"snapshot/snapshotpb/snapshot.proto\x12\x11berth.snapshot.v1\"\xf6\x01\n" +
+	"+snapshot/internal/snapshotpb/snapshot.proto\x12\x11berth.snapshot.v1\"\xf6\x01\n" +
 	"\x06Header\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x17\n" +
@@ -2419,22 +2419,22 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x04lost\x18\x06 \x01(\rR\x04lost\"?\n" +
 	"\bTimeline\x12\x18\n" +
 	"\aindexes\x18\x01 \x03(\x04R\aindexes\x12\x19\n" +
-	"\btimes_ms\x18\x02 \x03(\x04R\atimesMsB3Z1github.com/berth/berth/snapshot/snapshotpbb\x06proto3"
+	"\btimes_ms\x18\x02 \x03(\x04R\atimesMsB<Z:github.com/berth/berth/snapshot/internal/snapshotpbb\x06proto3"
 
 var (
-	file_snapshot_snapshotpb_snapshot_proto_rawDescOnce sync.Once
-	file_snapshot_snapshotpb_snapshot_proto_rawDescData []byte
+	file_snapshot_internal_snapshotpb_snapshot_proto_rawDescOnce sync.Once
+	file_snapshot_internal_snapshotpb_snapshot_proto_rawDescData []byte
 )
 
-func file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP() []byte {
-	file_snapshot_snapshotpb_snapshot_proto_rawDescOnce.Do(func() {
-		file_snapshot_snapshotpb_snapshot_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_snapshot_snapshotpb_snapshot_proto_rawDesc), len(file_snapshot_snapshotpb_snapshot_proto_rawDesc)))
+func file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP() []byte {
+	file_snapshot_internal_snapshotpb_snapshot_proto_rawDescOnce.Do(func() {
+		file_snapshot_internal_snapshotpb_snapshot_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc), len(file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc)))
 	})
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescData
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescData
 }
 
-var file_snapshot_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
-var file_snapshot_snapshotpb_snapshot_proto_goTypes = []any{
+var file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_snapshot_internal_snapshotpb_snapshot_proto_goTypes = []any{
 	(*Header)(nil),         // 0: berth.snapshot.v1.Header
 	(*Cluster)(nil),        // 1: berth.snapshot.v1.Cluster
 	(*Rebalancer)(nil),     // 2: berth.snapshot.v1.Rebalancer
@@ -2466,7 +2466,7 @@ var file_snapshot_snapshotpb_snapshot_proto_goTypes = []any{
 	(*Claim)(nil),          // 28: berth.snapshot.v1.Claim
 	(*Timeline)(nil),       // 29: berth.snapshot.v1.Timeline
 }
-var file_snapshot_snapshotpb_snapshot_proto_depIdxs = []int32{
+var file_snapshot_internal_snapshotpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: berth.snapshot.v1.Header.cluster:type_name -> berth.snapshot.v1.Cluster
 	2,  // 1: berth.snapshot.v1.Cluster.rebalancer:type_name -> berth.snapshot.v1.Rebalancer
 	4,  // 2: berth.snapshot.v1.Slot.member:type_name -> berth.snapshot.v1.Member
@@ -2492,26 +2492,26 @@ var file_snapshot_snapshotpb_snapshot_proto_depIdxs = []int32{
 	0,  // [0:18] is the sub-list for field type_name
 }
 
-func init() { file_snapshot_snapshotpb_snapshot_proto_init() }
-func file_snapshot_snapshotpb_snapshot_proto_init() {
-	if File_snapshot_snapshotpb_snapshot_proto != nil {
+func init() { file_snapshot_internal_snapshotpb_snapshot_proto_init() }
+func file_snapshot_internal_snapshotpb_snapshot_proto_init() {
+	if File_snapshot_internal_snapshotpb_snapshot_proto != nil {
 		return
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_snapshotpb_snapshot_proto_rawDesc), len(file_snapshot_snapshotpb_snapshot_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc), len(file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
-		GoTypes:           file_snapshot_snapshotpb_snapshot_proto_goTypes,
-		DependencyIndexes: file_snapshot_snapshotpb_snapshot_proto_depIdxs,
-		MessageInfos:      file_snapshot_snapshotpb_snapshot_proto_msgTypes,
+		GoTypes:           file_snapshot_internal_snapshotpb_snapshot_proto_goTypes,
+		DependencyIndexes: file_snapshot_internal_snapshotpb_snapshot_proto_depIdxs,
+		MessageInfos:      file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes,
 	}.Build()
-	File_snapshot_snapshotpb_snapshot_proto = out.File
-	file_snapshot_snapshotpb_snapshot_proto_goTypes = nil
-	file_snapshot_snapshotpb_snapshot_proto_depIdxs = nil
+	File_snapshot_internal_snapshotpb_snapshot_proto = out.File
+	file_snapshot_internal_snapshotpb_snapshot_proto_goTypes = nil
+	file_snapshot_internal_snapshotpb_snapshot_proto_depIdxs = nil
 }

@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/berth/berth/jepsen-lite/overlay"
-	"github.com/berth/berth/jepsen-lite/sim"
+	"github.com/berth/berth/jepsen-lite/internal/overlay"
+	"github.com/berth/berth/jepsen-lite/internal/sim"
 )
 
 // Mutant is berth with one deliberate bug.

@@ -21,7 +21,7 @@ func TestBerth_DateAYearAheadLosesNoAlarm(t *testing.T) {
 	longtest.Skip(t)
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "berth")
-	must.Succeed(t, Build(t.Context(), Config{Root: "../..", Package: "cmd/berth", Output: binary}))
+	must.Succeed(t, Build(t.Context(), Config{Root: "../../..", Package: "cmd/berth", Output: binary}))
 	serve := child.Server{Name: "s1", DataDir: filepath.Join(dir, "s1"), Raft: "127.0.0.1:0", GRPC: freeport.Address(t), HTTP: "127.0.0.1:0"}
 	cmd := exec.Command(binary, serve.Args("--member-ttl", "10m")...)
 	cmd.Env = append(cmd.Environ(), Env(filepath.Join(dir, "clock"), Clock{Wall: 365 * 24 * time.Hour})...)

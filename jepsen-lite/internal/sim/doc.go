@@ -3,7 +3,7 @@
 // faults. One simulated minute takes about a second. Every observation is recorded in a history,
 // which package check verifies.
 //
-//	go test ./jepsen-lite/sim     # one seed, which it prints
+//	go test ./jepsen-lite/internal/sim     # one seed, which it prints
 //	make sim SEEDS=100 FIRST=1    # many seeds, deterministically; failures are shrunk
 //
 // # Plans

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/jepsen-lite/history"
-	"github.com/berth/berth/jepsen-lite/incident"
+	"github.com/berth/berth/jepsen-lite/internal/incident"
 	"github.com/berth/berth/jepsen-lite/replay"
 	"github.com/berth/berth/jepsen-lite/workload"
 	"github.com/berth/berth/lookupclient"
