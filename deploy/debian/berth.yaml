@@ -1,11 +1,12 @@
 # The settings of berth.service. The keys are the flags in `berth serve --help`.
 #
 # As it is, this file runs a cluster of one server that only this machine can reach. For a cluster
-# of several, edit it before the first start: the data directory records the name and the cluster.
+# of several, unpack an archive of `berth init` before the first start. It replaces this file.
 
 name: s1
 data-dir: /var/lib/berth
 
+# With your own CA, set the rest by hand instead.
 # Listen on all interfaces, because /etc/hosts may map the machine's own name to loopback.
 # raft-addr: ":7421"
 # grpc-addr: ":7420"
@@ -18,4 +19,3 @@ data-dir: /var/lib/berth
 # tls-cert: /etc/berth/s1.crt
 # tls-key: /etc/berth/s1.key
 # tls-ca: /etc/berth/ca.crt
-# require-roles: true

@@ -72,7 +72,7 @@ func TestInstall_Backup(t *testing.T) {
 	}
 	m.run(`berth certs s1 --host 127.0.0.1
 		` + installCertificate + `
-		sed -i -E 's/^# (tls-(cert|key|ca)|require-roles)/\1/' /etc/berth/berth.yaml
+		sed -i -E 's/^# (tls-)/\1/' /etc/berth/berth.yaml
 		sed -i -E 's/^# (BERTH_TLS|BACKUP_KEEP)/\1/; s/KEEP=.*/KEEP=2/' /etc/default/berth-backup
 		systemctl start berth`)
 	m.run("systemd-analyze security --offline=true --threshold=20 /usr/lib/systemd/system/berth-backup.service")

@@ -5,7 +5,6 @@ package deploytest
 import (
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 )
@@ -56,19 +55,9 @@ func (m *machine) finishTutorial() {
 	m.upload(node, "/usr/local/bin")
 }
 
-// setUpServer follows steps 4 to 6 of production.md, for a cluster of one server.
+// setUpServer starts a cluster of one server as production.md does for three.
 func (m *machine) setUpServer() {
-	t := m.t
-	const page = "production.md"
-	m.run(strings.Join(manual(t, page, "4. Issue the certificates"), ""))
-	settings := samples(t, page, "5. Start the servers", "yaml")[0]
-	settings = regexp.MustCompile(`(?m)^(join|expect):.*\n`).ReplaceAllString(settings, "")
-	m.write("/etc/berth/berth.yaml", settings+"member-ttl: 20s\n")
-	m.run(manual(t, page, "5. Start the servers")[0])
-
-	checks := manual(t, page, "6. Check the cluster and its roles")
-	wantText(t, m.run(checks[0]), "HEALTHY")
-	// On a busy machine, the member may need more than the page's two seconds.
-	sample := strings.Replace(checks[1], "sleep 2", "until berth member list | grep -q sample; do sleep 0.2; done", 1)
-	wantText(t, m.run("exec 2>&1; set +e\n"+sample+"kill $sample; wait"), "queue/42", "PERMISSION_DENIED")
+	m.write("/etc/default/berth", "BERTH_MEMBER_TTL=20s\n") // for a busy machine
+	s := &site{operator: m, hosts: map[string]*machine{"s1.berth": m}}
+	wantText(m.t, s.run(printedCommands(s.run("berth init s1.berth"))), "HEALTHY")
 }

@@ -50,7 +50,7 @@ func TestInstall_Server(t *testing.T) {
 	m.run("systemctl stop berth; sed -i '$d' /etc/berth/berth.yaml")
 
 	t.Log("systemctl returns when the server is ready")
-	_, start, _ := strings.Cut(manual(t, "install.md", "Debian and Ubuntu")[0], "berth.yaml\n")
+	_, start, _ := strings.Cut(manual(t, "install.md", "Debian and Ubuntu")[0], ".deb\n")
 	m.run(start)
 	pid := m.property(serverUnit, "MainPID")
 	wantText(t, m.run("cat /proc/"+pid+"/status"), "CapBnd:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2")
@@ -119,7 +119,7 @@ func (m *machine) addHostNames() {
 // configureTLS gives the server its name, TLS and roles, and issues the manual's certificates.
 func (m *machine) configureTLS() {
 	m.addHostNames()
-	m.run(`sed -i -E 's/^# (tls-|require-roles|advertise)/\1/' /etc/berth/berth.yaml
+	m.run(`sed -i -E 's/^# (tls-|advertise)/\1/' /etc/berth/berth.yaml
 		printf 'tls-crl: /etc/berth/ca.crl\nmember-ttl: 20s\n' >>/etc/berth/berth.yaml`)
 	m.run(manual(m.t, "security.md", "Enable TLS")[0])
 }
