@@ -162,6 +162,8 @@ func stateMutants() []Mutant {
 				"fsm/restore.go",
 				"c.ID, c.Generation, c.EpochBase = cluster, uint16(generation), v.Index",
 				"c.ID, c.EpochBase = cluster, v.Index",
+			}, {
+				"raftnode/restore.go", "v = fsm.SkipEpochs(v, age)", "",
 			}},
 		},
 	}
