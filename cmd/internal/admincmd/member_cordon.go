@@ -3,7 +3,6 @@ package admincmd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -51,9 +50,8 @@ func (cmd *cordonCmd) command(name, short string) *cobra.Command {
 		if err := cmd.selector.checkArgs(args); err != nil {
 			return err
 		}
-		// Unlike the other commands, cordon accepts a repeated key, and scripts may depend on that.
-		if key := cmd.selector.repeated; key != "" && !cmd.Printer.Format.IsJSON() {
-			cmd.Warn(fmt.Sprintf("--label repeats the key %.80q, and only its last value applies", key))
+		if err := cmd.selector.checkKeys(); err != nil {
+			return err
 		}
 		return cmd.WithClient(func(c *lookupclient.Client) error { return cmd.run(ctx, c, args) })
 	})

@@ -60,7 +60,9 @@ func (a *App) prepareFlags(c *cobra.Command, _ []string) error {
 	if err := a.checkFormat(c); err != nil {
 		return err
 	}
-	a.warnOfFilters(c.Flags(), applied)
+	if err := checkFilters(c.Flags(), applied); err != nil {
+		return err
+	}
 	for _, f := range applied {
 		if !ambientFlags[f.Name] && !readOnlyCommands[c.Name()] {
 			name := variableName(f)

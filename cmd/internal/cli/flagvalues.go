@@ -25,7 +25,7 @@ const (
 	Host    Syntax = "berth_host"
 	// Words is a list whose items cannot contain spaces, so a space separates items too.
 	Words Syntax = "berth_words"
-	// Filter is one value that narrows a result. If it is empty or repeated, the command warns.
+	// Filter narrows a result. It must not be empty, and only a list may be repeated.
 	Filter Syntax = "berth_filter"
 
 	enum Syntax = "berth_enum_values" // see SetEnum
