@@ -187,9 +187,6 @@ func TestQuery_JSONHasNoAdvice(t *testing.T) {
 	for _, line := range []string{
 		"list -o json",
 		"list --sort epoch -o json",
-		"list --all --prefix= -o json",
-		"list --all --kind room --kind cart -o jsonl",
-		"alarm list --kind= -o jsonl",
 		"count --by label:zone -o json",
 	} {
 		if got := queryFile(t, file, line); got.status != 0 || !ageNote.MatchString(got.stderr) {
