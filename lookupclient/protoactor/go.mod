@@ -7,7 +7,7 @@ go 1.26.0
 require (
 	github.com/asynkron/gofun v0.0.0-20220329210725-34fed760f4c2
 	github.com/asynkron/protoactor-go v0.0.0-20240822202345-3c0e61ca19c9
-	github.com/berth/berth v0.0.0-20270104114851-cb661a075939
+	github.com/berth/berth v0.0.0-20270105032848-7d1acb45b00e
 	golang.org/x/sync v0.24.0
 	google.golang.org/grpc v1.85.1
 	google.golang.org/protobuf v1.36.12
