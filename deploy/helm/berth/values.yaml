@@ -20,7 +20,7 @@ imagePullSecrets: []
 
 # Set one of tls.secretName, tls.certManager.issuerRef and insecure.
 tls:
-  # An existing Secret with the keys tls.crt, tls.key and ca.crt.
+  # An existing Secret with the keys tls.crt, tls.key and ca.crt. Its revocation list ca.crl is optional.
   secretName: ""
   certManager:
     # For example {name: berth-ca, kind: Issuer}. The issuer must provide ca.crt.
@@ -29,9 +29,9 @@ tls:
   # The CAs to trust, in place of the Secret's ca.crt: {configMapName: NAME} or {secretName: NAME}.
   # key defaults to ca.crt.
   caBundle: {}
-  # A certificate revocation list, in the same form. key defaults to ca.crl.
+  # A revocation list in place of the Secret's ca.crl, in the same form. key defaults to ca.crl.
   crl: {}
-  # Refuse certificates that have no role.
+  # Refuse certificates that have no role. If false, they have full access.
   requireRoles: true
   # ROLE=PATTERN, for certificates that state no role.
   grants: []
@@ -102,7 +102,7 @@ serviceMonitor:
   enabled: false
   labels: {}
   interval: 15s
-  # With TLS: a Secret with tls.crt, tls.key and ca.crt, for the role reader. With cert-manager, the
+  # With TLS: a Secret with tls.crt, tls.key and ca.crt, for the role metrics. With cert-manager, the
   # chart requests one if this is empty.
   secretName: ""
 

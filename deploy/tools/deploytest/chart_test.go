@@ -47,8 +47,8 @@ func TestChart_Render(t *testing.T) {
 		{"resources.limits.memory=1073741824", "max-placements: 3000000\n"},
 		{"resources.limits.memory=256M", "max-placements: 238281\n"},
 		{"resources.limits.memory=1e12", "max-placements: 50000000\n"},
-		{"resources=null", "insecure: true\n    expect:"},
-		{"config.max-placements=7", "insecure: true\n    max-placements: 7\n"},
+		{"resources=null", "-headless\"]\n    expect:"},
+		{"config.max-placements=7", "-headless\"]\n    max-placements: 7\n"},
 		{"resources.limits.memory=3Gi", `{name: BERTH_MAX_ALARMS, value: "1500000"}`},
 		{"config.read-leases=false", `read-leases: "off"`},
 		{"config.max-alarms=7,env[0].name=BERTH_SERVER,env[0].value=mine", "fieldPath: metadata.name}\n            - name: BERTH_SERVER\n"},
@@ -59,6 +59,43 @@ func TestChart_Render(t *testing.T) {
 	}
 	wantText(t, must(t, helm("template", "tls.secretName=s,tls.crl.secretName=revoked")),
 		"tls-crl: /etc/berth/crl/ca.crl", "{name: crl, mountPath: /etc/berth/crl,", `secretName: "revoked"`)
+}
+
+// Without TLS, a server rejects a host that it does not know.
+func TestChart_AllowedHosts(t *testing.T) {
+	const services = `allowed-hosts: ["berth.shop.svc.cluster.local","berth.shop.svc","berth.shop","berth",` +
+		`"berth-headless.shop.svc.cluster.local","berth-headless.shop.svc","berth-headless.shop","berth-headless"`
+	render := func(values string) string {
+		return must(t, exec.Command("helm", "template", "berth", chartDir(), "-n", "shop", "--set", "image.repository=r,image.tag=t,"+values))
+	}
+	for values, want := range map[string]string{
+		"insecure=true": services + "]",
+		"insecure=true,config.allowed-hosts={a.example,b.example}": services + `,"a.example","b.example"]`,
+		`insecure=true,config.allowed-hosts=a.example\, b.example`: services + `,"a.example","b.example"]`,
+		"tls.secretName=s,config.allowed-hosts=a.example":          `allowed-hosts: "a.example"`,
+	} {
+		manifests := render(values)
+		wantText(t, manifests, want)
+		if n := strings.Count(manifests, "allowed-hosts:"); n != 1 {
+			t.Errorf("%s: got allowed-hosts %d times, want once", values, n)
+		}
+	}
+}
+
+// A server applies the ca.crl beside its CA file.
+func TestChart_RevocationsBesideCA(t *testing.T) {
+	const crl = `- secret: {name: "s", optional: true, items: [{key: ca.crl, path: ca.crl}]}`
+	for values, volume := range map[string]string{"replicas=3": "tls", "tls.caBundle.configMapName=b": "ca"} {
+		manifests := must(t, helm("template", "tls.secretName=s", values))
+		wantText(t, manifests, "tls-ca: /etc/berth/"+volume+"/ca.crt")
+		_, sources, _ := strings.Cut(manifests, "- name: "+volume+"\n")
+		sources, _, _ = strings.Cut(sources, "- name: ")
+		wantText(t, sources, crl)
+	}
+}
+
+func TestChart_MetricsRole(t *testing.T) {
+	wantText(t, must(t, helm("template", "tls.certManager.issuerRef.name=i,serviceMonitor.enabled=true")), `["berth-role:metrics"]`)
 }
 
 func TestChart_VersionLabel(t *testing.T) {

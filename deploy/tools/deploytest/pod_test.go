@@ -69,7 +69,17 @@ type volume struct {
 		SecretName string
 		Items      []keyToPath
 	}
+	Projected             *struct{ Sources []projection }
 	PersistentVolumeClaim *struct{ ClaimName string }
+}
+
+// projection is one source of a projected volume.
+type projection struct{ Secret, ConfigMap *projectedObject }
+
+type projectedObject struct {
+	Name     string
+	Items    []keyToPath
+	Optional bool
 }
 
 type keyToPath struct{ Key, Path string }
@@ -180,6 +190,8 @@ func (p *pod) prepareVolumes() (map[string]string, error) {
 			for key, text := range config.Data {
 				secret.Data[key] = []byte(text)
 			}
+		case v.Projected != nil:
+			secret.Data, err = projectedFiles(v.Projected.Sources)
 		default:
 			err = fmt.Errorf("volume %s has an unsupported type", v.Name)
 		}
@@ -194,6 +206,42 @@ func (p *pod) prepareVolumes() (map[string]string, error) {
 		dirs[v.Name] = dir
 	}
 	return dirs, nil
+}
+
+// projectedFiles returns the files of a projected volume by path. An optional source may lack its keys.
+func projectedFiles(sources []projection) (map[string][]byte, error) {
+	files := map[string][]byte{}
+	for _, source := range sources {
+		data, err := source.read()
+		if err != nil {
+			return nil, err
+		}
+		object := cmp.Or(source.Secret, source.ConfigMap)
+		for _, item := range object.Items {
+			if content, ok := data[item.Key]; ok {
+				files[item.Path] = content
+			} else if !object.Optional {
+				return nil, fmt.Errorf("there is no key %s", item.Key)
+			}
+		}
+	}
+	return files, nil
+}
+
+// read returns the keys of the Secret or the ConfigMap.
+func (p projection) read() (map[string][]byte, error) {
+	if p.Secret != nil {
+		var secret struct{ Data map[string][]byte }
+		err := call("GET", core("secrets/"+p.Secret.Name), "", &secret)
+		return secret.Data, err
+	}
+	var config struct{ Data map[string]string }
+	err := call("GET", core("configmaps/"+p.ConfigMap.Name), "", &config)
+	data := map[string][]byte{}
+	for key, text := range config.Data {
+		data[key] = []byte(text)
+	}
+	return data, err
 }
 
 // project writes the keys that items lists to dir, or all keys if it is empty. It replaces changed

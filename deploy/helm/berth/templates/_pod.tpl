@@ -99,7 +99,7 @@ spec:
     - name: config
       configMap: {name: {{ include "berth.name" . }}}
     {{- if $secret }}{{ include "berth.tlsVolumes" (list . $secret) | nindent 4 }}{{ end }}
-    {{- with .Values.tls.crl }}{{ include "berth.fileVolume" (list "crl" "tls.crl" "ca.crl" .) | nindent 4 }}{{ end }}
+    {{- with .Values.tls.crl }}{{ include "berth.crlVolume" . | nindent 4 }}{{ end }}
     {{- with .Values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- end -}}
 

@@ -47,6 +47,18 @@ max-placements member-ttl otlp-endpoint output pprof read-lease read-leases snap
 {{- end -}}
 {{- end -}}
 
+{{/* The names of both Services, and those in config.allowed-hosts, as a JSON list. */}}
+{{- define "berth.allowedHosts" -}}
+{{- $hosts := list -}}
+{{- range $service := list (include "berth.name" .) (print (include "berth.name" .) "-headless") -}}
+{{- $qualified := printf "%s.%s" $service $.Release.Namespace -}}
+{{- $hosts = concat $hosts (list (printf "%s.svc.%s" $qualified $.Values.clusterDomain) (print $qualified ".svc") $qualified $service) -}}
+{{- end -}}
+{{- /* The value is a list, or a string with commas. */ -}}
+{{- $given := get (default dict .Values.config) "allowed-hosts" | default list | join "," | nospace | splitList "," -}}
+{{- concat $hosts $given | compact | toJson -}}
+{{- end -}}
+
 {{/* The settings whose change restarts the pods. */}}
 {{- define "berth.settings" -}}
 {{- include "berth.checkConfig" . -}}
@@ -56,6 +68,7 @@ raft-addr: ":7421"
 http-addr: ":7422"
 {{- if .Values.insecure }}
 insecure: true
+allowed-hosts: {{ include "berth.allowedHosts" . }}
 {{- else }}
 tls-cert: /etc/berth/tls/tls.crt
 tls-key: /etc/berth/tls/tls.key
@@ -70,7 +83,9 @@ grant: {{ toJson .Values.tls.grants }}
 {{- if and $memory (not (hasKey (default dict .Values.config) "max-placements")) }}
 max-placements: {{ include "berth.placementsFor" $memory }}
 {{- end }}
-{{- range $key, $value := .Values.config }}
+{{- $config := default dict .Values.config }}
+{{- if .Values.insecure }}{{ $config = omit $config "allowed-hosts" }}{{ end }}
+{{- range $key, $value := $config }}
 {{- /* Helm reads on and off as booleans, and servers of 0.2.0 accept only the words. */}}
 {{- if and (eq $key "read-leases") (kindIs "bool" $value) }}{{ $value = ternary "on" "off" $value }}{{ end }}
 {{- /* toYaml would write 50000000 as 5e+07. */}}

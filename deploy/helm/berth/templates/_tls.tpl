@@ -22,43 +22,64 @@ tls.crt,tls.key{{ if not .Values.tls.caBundle }},ca.crt{{ end }}
 /etc/berth/{{ ternary "tls" "ca" (empty .Values.tls.caBundle) }}/ca.crt
 {{- end -}}
 
-{{/* A volume with one file of a ConfigMap or Secret. It takes: volume name, value's name, file name, value. */}}
-{{- define "berth.fileVolume" -}}
-{{- $file := index . 2 -}}
-{{- $source := index . 3 -}}
+{{/* Fails unless a value names one ConfigMap or Secret. It takes: value's name, value. */}}
+{{- define "berth.checkFileSource" -}}
+{{- $source := index . 1 -}}
 {{- if eq (empty $source.configMapName) (empty $source.secretName) -}}
-{{- fail (printf "%s: set exactly one of configMapName and secretName" (index . 1)) -}}
+{{- fail (printf "%s: set exactly one of configMapName and secretName" (index . 0)) -}}
 {{- end -}}
-- name: {{ index . 0 }}
-  {{- if $source.configMapName }}
-  configMap:
-    name: {{ quote $source.configMapName }}
-  {{- else }}
-  secret:
-    secretName: {{ quote $source.secretName }}
-  {{- end }}
-    items:
-      - {key: {{ $source.key | default $file | quote }}, path: {{ $file }}}
 {{- end -}}
 
-{{/* The volumes of a certificate and the trusted CAs. It takes: context, Secret. */}}
+{{/* The volume of tls.crl. It takes that value. */}}
+{{- define "berth.crlVolume" -}}
+{{- include "berth.checkFileSource" (list "tls.crl" .) -}}
+- name: crl
+  {{- if .configMapName }}
+  configMap:
+    name: {{ quote .configMapName }}
+  {{- else }}
+  secret:
+    secretName: {{ quote .secretName }}
+  {{- end }}
+    items:
+      - {key: {{ .key | default "ca.crl" | quote }}, path: ca.crl}
+{{- end -}}
+
+{{/*
+The volumes of a certificate and the trusted CAs. It takes: context, Secret.
+
+The Secret's ca.crl goes beside the CAs, where a server finds it. Only a projected volume can have one
+optional key among required ones.
+*/}}
 {{- define "berth.tlsVolumes" -}}
 {{- $root := index . 0 -}}
+{{- $secret := index . 1 | quote -}}
 - name: tls
-  secret:
-    secretName: {{ index . 1 | quote }}
+  projected:
     {{- if ($root.Values.podSecurityContext).fsGroup }}
     # 0440. Without fsGroup, only root could then read the key.
     defaultMode: 288
     {{- end }}
-    # With the keys listed, the pod's events name one that is missing.
-    items:
-      {{- range include "berth.tlsKeys" $root | splitList "," }}
-      - {key: {{ . }}, path: {{ . }}}
-      {{- end }}
+    sources:
+      # With the keys listed, the pod's events name one that is missing.
+      - secret:
+          name: {{ $secret }}
+          items:
+            {{- range include "berth.tlsKeys" $root | splitList "," }}
+            - {key: {{ . }}, path: {{ . }}}
+            {{- end }}
 {{- with $root.Values.tls.caBundle }}
-{{ include "berth.fileVolume" (list "ca" "tls.caBundle" "ca.crt" .) }}
+{{- include "berth.checkFileSource" (list "tls.caBundle" .) }}
+- name: ca
+  projected:
+    sources:
+      - {{ ternary "secret" "configMap" (empty .configMapName) }}:
+          name: {{ or .configMapName .secretName | quote }}
+          items:
+            - {key: {{ .key | default "ca.crt" | quote }}, path: ca.crt}
 {{- end }}
+      {{- /* This continues the last volume, which has the CAs. */}}
+      - secret: {name: {{ $secret }}, optional: true, items: [{key: ca.crl, path: ca.crl}]}
 {{- end -}}
 
 {{/* Their mounts. They are whole directories, because Kubernetes never updates a subPath. */}}

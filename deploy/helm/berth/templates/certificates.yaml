@@ -18,7 +18,7 @@ spec:
   issuerRef: {{ toJson .Values.tls.certManager.issuerRef }}
 {{- $clients := dict }}
 {{- if and .Values.serviceMonitor.enabled (not .Values.serviceMonitor.secretName) }}
-{{- $_ := set $clients (printf "%s-metrics" $name) "reader" }}
+{{- $_ := set $clients (printf "%s-metrics" $name) "metrics" }}
 {{- end }}
 {{- if and (.Values.backup).enabled (not .Values.backup.secretName) }}
 {{- $_ := set $clients (include "berth.backupName" .) "backup" }}

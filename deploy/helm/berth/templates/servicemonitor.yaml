@@ -19,7 +19,7 @@ spec:
       interval: {{ .Values.serviceMonitor.interval }}
       {{- if not .Values.insecure }}
       {{- $issued := ternary "" (printf "%s-metrics" (include "berth.name" .)) (empty .Values.tls.certManager.issuerRef) }}
-      {{- $secret := default $issued .Values.serviceMonitor.secretName | required "set serviceMonitor.secretName to a Secret with a certificate for the role reader: /metrics needs one" | quote }}
+      {{- $secret := default $issued .Values.serviceMonitor.secretName | required "set serviceMonitor.secretName to a Secret with a certificate for the role metrics: /metrics needs one" | quote }}
       scheme: https
       tlsConfig:
         serverName: {{ include "berth.host" . }}
