@@ -75,7 +75,8 @@ type Config struct {
 	// reloaded when they change. The zero value disables encryption.
 	TLS TLSFiles
 	// CRLFile is the path of a file of certificate revocation lists. The client rejects the servers
-	// in it. It needs TLS, and is reloaded when it changes.
+	// in it. It needs TLS, and is reloaded when it changes. The default is ca.crl beside TLS.CA,
+	// whenever that file exists.
 	CRLFile string
 	// MeterProvider receives the metrics of the client and its members, whose names start with
 	// "berth.client." and "berth.member.". By default nothing is measured, even if a global

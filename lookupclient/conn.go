@@ -25,6 +25,7 @@ type Conn struct {
 	placeTimeout time.Duration // replaces config.Timeout for calls that may place an identity
 	tracing      *tracing      // nil without Config.TracerProvider
 	warnings     *warnings
+	keys         *mtls.Keys // nil without TLS
 
 	cluster     *balancer.Cluster // knows the servers, and connects to them
 	pipelines   *pipeline.Pool    // the streams that carry first attempts
@@ -47,8 +48,10 @@ func newConn(c Config) (*Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("config: %w", err)
 	}
+	keys.ShareAdoptedCRLs() // with package peertls
 	conn := &Conn{
 		config:      c,
+		keys:        keys,
 		tracing:     newTracing(c.TracerProvider),
 		warnings:    newWarnings(c.Logger),
 		hedgeBudget: hedgeBudget{refunds: make(chan struct{})},

@@ -28,6 +28,9 @@ func (b backend) Self() serving.Self {
 	}
 }
 
+// CRLs returns the server's revocation lists and their digest.
+func (b backend) CRLs() ([][]byte, string) { return b.node.keys.CRLs() }
+
 // Cluster returns the cluster's ID, or "" if there is none yet.
 func (b backend) Cluster() string { return b.node.Cluster() }
 

@@ -63,7 +63,7 @@ func (c Config) Check() error {
 			errs = append(errs, &FieldError{Field: "TLS.Cert", Value: c.TLS.Cert, Rule: oneLine(s.Invalid)})
 		}
 		if s.IncompleteCRL != nil {
-			errs = append(errs, &FieldError{Field: "TLS.CRL", Value: c.CRLFile, Rule: oneLine(s.IncompleteCRL)})
+			errs = append(errs, &FieldError{Field: "TLS.CRL", Value: n.keys.CRLPath(), Rule: oneLine(s.IncompleteCRL)})
 		}
 	}
 	return errors.Join(errs...)

@@ -125,7 +125,8 @@ type Config struct {
 	TLS TLSFiles
 	// CRLFile is the path of a file of certificate revocation lists, in PEM or DER, from CAs in
 	// TLS.CA. The server reloads it when it changes, rejects the revoked certificates on all ports,
-	// and closes their open connections. It requires TLS.
+	// and closes their open connections. It requires TLS. The default is ca.crl beside TLS.CA,
+	// whenever that file exists.
 	CRLFile string
 	// BackupAgeMax is how old the newest backup may be before the status warns and the metrics show
 	// it as overdue. Zero means any age. Use the same value on all servers.

@@ -44,9 +44,9 @@ func TestWarnings_ServerLeftBehind(t *testing.T) {
 		return path
 	}
 	nodetest.WithRoles(t, 2, func(c *raftnode.Config) {
-		useCRL(c)
 		if c.Name == "s2" {
-			c.CRLFile, c.TLS.CA = copyOf(c.CRLFile), copyOf(c.TLS.CA, otherCA)
+			crl := filepath.Join(filepath.Dir(c.TLS.CA), mtls.AuthorityCRL)
+			c.CRLFile, c.TLS.CA = copyOf(crl), copyOf(c.TLS.CA, otherCA)
 			c.RolesOptional, c.Grants = true, []string{"admin=alice"}
 		}
 	}, func(t *testing.T, c *nodetest.RoleCluster) {

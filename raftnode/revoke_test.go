@@ -1,7 +1,9 @@
 package raftnode_test
 
 import (
+	"errors"
 	"io"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -27,20 +29,18 @@ func revoke(t *testing.T, a *mtls.Authority, files mtls.Files) {
 	time.Sleep(2 * time.Second)
 }
 
-func useCRL(c *raftnode.Config) {
-	dir := filepath.Dir(c.TLS.CA)
-	a, err := mtls.LoadAuthority(dir)
-	if err == nil {
-		_, err = a.Revoke()
+// hideCRL gives a process a copy of the CA file, which has no list beside it.
+func hideCRL(t *testing.T, files *mtls.Files) {
+	t.Helper()
+	ca, err := os.ReadFile(files.CA)
+	files.CA = filepath.Join(t.TempDir(), mtls.AuthorityCert)
+	if err := errors.Join(err, os.WriteFile(files.CA, ca, 0o600)); err != nil {
+		t.Fatal(err)
 	}
-	if err != nil {
-		panic(err)
-	}
-	c.CRLFile = filepath.Join(dir, mtls.AuthorityCRL)
 }
 
 func TestRevoke_ClosesClientConnections(t *testing.T) {
-	nodetest.WithRoles(t, 1, useCRL, func(t *testing.T, c *nodetest.RoleCluster) {
+	nodetest.WithRoles(t, 1, nil, func(t *testing.T, c *nodetest.RoleCluster) {
 		s, ended := c.Servers[0], make(chan string, 4)
 		files := map[string]mtls.Files{}
 		for _, name := range []string{"alice", "bob"} {
@@ -94,9 +94,8 @@ func TestRevoke_IsolatesServer(t *testing.T) {
 	var files mtls.Files
 	nodetest.WithRoles(t, 3, func(c *raftnode.Config) {
 		if c.Name == "s3" {
+			hideCRL(t, &c.TLS)
 			files = c.TLS
-		} else {
-			useCRL(c)
 		}
 	}, func(t *testing.T, c *nodetest.RoleCluster) {
 		time.Sleep(3 * time.Second)
@@ -115,8 +114,8 @@ func TestRevoke_IsolatesServer(t *testing.T) {
 
 func TestRevoke_ServerLeftBehind(t *testing.T) {
 	nodetest.WithRoles(t, 2, func(c *raftnode.Config) {
-		if c.Name == "s1" {
-			useCRL(c)
+		if c.Name == "s2" {
+			hideCRL(t, &c.TLS)
 		}
 	}, func(t *testing.T, c *nodetest.RoleCluster) {
 		files := c.Issue("bob", mtls.Profile{Role: role.Admin})
@@ -139,12 +138,15 @@ func TestRevoke_OwnFile(t *testing.T) {
 	nodetest.WithRoles(t, 2, func(c *raftnode.Config) {
 		if c.Name == "s2" {
 			files = c.TLS
-			useCRL(c)
+		} else {
+			hideCRL(t, &c.TLS)
 		}
 	}, func(t *testing.T, c *nodetest.RoleCluster) {
 		revoke(t, c.Authority, files)
 		time.Sleep(5 * time.Second)
-		reader := c.Caller(c.Servers[1], c.Issue("reader", mtls.Profile{Role: role.Reader}))
+		readerFiles := c.Issue("reader", mtls.Profile{Role: role.Reader})
+		hideCRL(t, &readerFiles)
+		reader := c.Caller(c.Servers[1], readerFiles)
 		s, err := apiv1.NewClusterClient(reader).ServerStatus(t.Context(), &apiv1.ServerStatusRequest{})
 		if got := strings.Join(s.GetProblems(), "; "); !strings.Contains(got, "is revoked") {
 			t.Errorf("got problems %q and error %v, want the revocation", got, err)
@@ -152,5 +154,56 @@ func TestRevoke_OwnFile(t *testing.T) {
 		if got := s.GetSettings()["tls-crl"]; !strings.HasPrefix(got, "1 revoked") {
 			t.Errorf("got the setting tls-crl %q, want one revocation", got)
 		}
+	})
+}
+
+func TestRevoke_MemberStreamSendsChangedLists(t *testing.T) {
+	nodetest.WithRoles(t, 1, nil, func(t *testing.T, c *nodetest.RoleCluster) {
+		members := apiv1.NewMembersClient(c.Caller(c.Servers[0], c.Issue("shop", mtls.Profile{Role: role.Member})))
+		exchange := func(stream apiv1.Members_SessionClient, msg *apiv1.FromMember) *apiv1.ToMember {
+			t.Helper()
+			_ = stream.Send(msg) // Recv reports why a Send failed
+			resp, err := stream.Recv()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return resp
+		}
+		begin := func(first *apiv1.FromMember) (apiv1.Members_SessionClient, *apiv1.Welcome) {
+			t.Helper()
+			stream, err := members.Session(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			welcome := exchange(stream, first).GetWelcome()
+			if welcome == nil {
+				t.Fatal("got no Welcome")
+			}
+			return stream, welcome
+		}
+		join := func(name string, digest *string) *apiv1.FromMember {
+			member := &apiv1.Member{Name: name, Address: name + ":1", Kinds: []string{"cart"}}
+			return &apiv1.FromMember{Message: &apiv1.FromMember_Join{Join: &apiv1.Join{Member: member, RevocationsDigest: digest}}}
+		}
+		keepalive := &apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: 1}}}
+		want := func(step string, got *apiv1.Revocations, lists int) {
+			t.Helper()
+			if len(got.GetLists()) != lists {
+				t.Errorf("%s: got %d lists, want %d", step, len(got.GetLists()), lists)
+			}
+		}
+
+		plain, welcome := begin(join("plain", nil))
+		want("Join without a digest", welcome.Revocations, 0)
+		_, welcome = begin(join("shop", new("")))
+		want("Join", welcome.Revocations, 1)
+		stream, welcome := begin(&apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{
+			Incarnation: welcome.Incarnation, Cluster: welcome.Cluster, RevocationsDigest: new(welcome.Revocations.GetDigest()),
+		}}})
+		want("Resume", welcome.Revocations, 0)
+		revoke(t, c.Authority, c.Issue("alice", mtls.Profile{Role: role.Reader}))
+		want("Keepalive after a revocation", exchange(stream, keepalive).GetAlive().GetRevocations(), 1)
+		want("the next Keepalive", exchange(stream, keepalive).GetAlive().GetRevocations(), 0)
+		want("Keepalive without a digest", exchange(plain, keepalive).GetAlive().GetRevocations(), 0)
 	})
 }

@@ -43,7 +43,7 @@ func startDeployment(t *testing.T) *deployment {
 	t.Cleanup(func() { _ = os.RemoveAll(runDir) })
 	variables := []string{
 		"BERTH_SERVER=" + d.Servers[0],
-		"BERTH_TLS_CERT=certs/wallet.crt", "BERTH_TLS_KEY=certs/wallet.key", "BERTH_TLS_CA=certs/ca.crt", "BERTH_TLS_CRL=certs/ca.crl",
+		"BERTH_TLS_CERT=certs/wallet.crt", "BERTH_TLS_KEY=certs/wallet.key", "BERTH_TLS_CA=certs/ca.crt",
 		"DATABASE_URL=" + d.database, "WALLET_SECRET=" + secret, "RUN_DIR=" + runDir,
 	}
 	reaper := d.Berth("reaper", "member", "reap", runDir)

@@ -6,6 +6,8 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -59,6 +61,29 @@ func (l crl) ca(issuers []*x509.Certificate) (id string, known bool) {
 	return l.statedCA(), false
 }
 
+// crlFile is where a process reads its lists.
+type crlFile struct {
+	path      string
+	isImplied bool // no setting names it, so it may be missing
+}
+
+// crlFileOf returns the file that a setting names, or else [AuthorityCRL] beside the CA file.
+func crlFileOf(f Files, setting string) crlFile {
+	if setting != "" {
+		return crlFile{path: setting}
+	}
+	return crlFile{path: filepath.Join(filepath.Dir(f.CA), AuthorityCRL), isImplied: true}
+}
+
+// unusable returns the error for a file without a usable list. Even an implied file is not ignored,
+// because it may be a damaged copy of the real list.
+func (f crlFile) unusable(cause error) error {
+	if f.isImplied {
+		cause = fmt.Errorf("%w; berth reads this file because it is beside the CA file: replace it, or move it away", cause)
+	}
+	return &FileError{"CRL", f.path, cause}
+}
+
 // revocations holds the contents of a CRL file. It is immutable.
 type revocations struct {
 	lists      []crl     // those of the file, and the retained ones
@@ -72,76 +97,94 @@ type revocations struct {
 // noRevocations stands for a process without a CRL file.
 var noRevocations = &revocations{summary: "none"}
 
-// loadRevocations reads a CRL file. It fails unless one of the issuers has signed one of the lists.
-// Its error is a [*FileError].
+// loadRevocations reads a CRL file. It fails unless one of the issuers has signed one of the lists,
+// or the file is optional and missing. Its error is a [*FileError].
 //
 // It also keeps the entries of previous, unless the file has a newer list of their CA. Otherwise an
-// old copy of the file would silently let revoked certificates back in.
-func loadRevocations(path string, issuers []*x509.Certificate, previous *revocations) (*revocations, error) {
-	lists, err := readCRLs(path)
-	if err != nil {
-		return nil, &FileError{"CRL", path, err}
+// old copy of the file, or its removal, would silently let revoked certificates back in.
+func loadRevocations(file crlFile, issuers []*x509.Certificate, previous *revocations) (*revocations, error) {
+	lists, err := readCRLs(file.path)
+	isAbsent := file.isImplied && errors.Is(err, fs.ErrNotExist)
+	if err != nil && !isAbsent {
+		return nil, file.unusable(err)
 	}
 	r, signed := &revocations{}, 0
-	byCA := map[string][]crl{}
 	for n, list := range lists {
 		l := newCRL(list)
-		ca, known := l.ca(issuers)
 		r.lists = append(r.lists, l)
-		byCA[ca] = append(byCA[ca], l)
-		if known {
+		if slices.ContainsFunc(issuers, l.signedBy) {
 			signed++
 		} else {
-			r.unknownCA = &FileError{"CRL", path, fmt.Errorf("no CA in the CA file has signed list %d of %d, from %q: "+
-				"add that CA if it is in use, or else remove the list",
-				n+1, len(lists), list.Issuer)}
+			err = fmt.Errorf("no CA in the CA file has signed list %d of %d, from %q: "+
+				"add that CA if it is in use, or else remove the list", n+1, len(lists), list.Issuer)
+			r.unknownCA = &FileError{"CRL", file.path, err}
 		}
 		if next := list.NextUpdate; !next.IsZero() && (r.nextUpdate.IsZero() || next.Before(r.nextUpdate)) {
 			r.nextUpdate = next
 		}
 	}
-	if signed == 0 {
-		return nil, r.unknownCA
+	if signed == 0 && !isAbsent {
+		return nil, file.unusable(err)
 	}
-	if n := r.retain(previous, issuers, byCA); n > 0 {
-		r.retained = &FileError{"CRL", path, fmt.Errorf(
+	kept, missing := retain(previous.lists, r.lists, issuers)
+	r.lists = append(r.lists, kept...)
+	if missing > 0 {
+		r.retained = &FileError{"CRL", file.path, fmt.Errorf(
 			"the file lacks %d of the earlier revocations, and has no newer list of their CA; "+
-				"they stay in force only until a restart: install the newest list", n)}
+				"they stay in force only until a restart: install the newest list", missing)}
+	}
+	r.digest, r.summary = summarizeLists(r.lists)
+	return r, nil
+}
+
+// summarizeLists returns a digest of the lists, and a summary of their entries.
+func summarizeLists(lists []crl) (digest, summary string) {
+	if len(lists) == 0 {
+		return noRevocations.digest, noRevocations.summary
 	}
 	var signatures, entries []string
-	for _, l := range r.lists {
+	for _, l := range lists {
 		signatures = append(signatures, string(l.Signature))
 		for serial := range l.serials {
 			entries = append(entries, l.statedCA()+serial)
 		}
 	}
-	r.digest = summarize(signatures, "lists")
-	r.summary = summarize(entries, "revoked")
-	return r, nil
+	return summarize(signatures, "lists"), summarize(entries, "revoked")
 }
 
-// retain adds the lists of previous with entries that the file lacks, and returns the number of such
-// entries. It skips a list if the file has a newer one, or if its CA is in neither issuers nor the file.
-func (r *revocations) retain(previous *revocations, issuers []*x509.Certificate, file map[string][]crl) int {
+// groupByCA returns the lists by the result of [crl.ca].
+func groupByCA(lists []crl, issuers []*x509.Certificate) map[string][]crl {
+	byCA := map[string][]crl{}
+	for _, l := range lists {
+		ca, _ := l.ca(issuers)
+		byCA[ca] = append(byCA[ca], l)
+	}
+	return byCA
+}
+
+// retain returns the previous lists with entries that the next ones lack, and the number of such
+// entries. It skips a list if next has a newer one, or if its CA is in neither issuers nor next.
+func retain(previous, next []crl, issuers []*x509.Certificate) (kept []crl, entries int) {
+	byCA := groupByCA(next, issuers)
 	missing := map[string]bool{}
-	for _, old := range previous.lists {
+	for _, old := range previous {
 		ca, known := old.ca(issuers)
-		removed := !known && len(file[ca]) == 0
-		if removed || slices.ContainsFunc(file[ca], old.olderThan) {
+		removed := !known && len(byCA[ca]) == 0
+		if removed || slices.ContainsFunc(byCA[ca], old.olderThan) {
 			continue
 		}
 		needed := false
 		for serial := range old.serials {
-			if !slices.ContainsFunc(file[ca], func(l crl) bool { return l.serials[serial] }) {
+			if !slices.ContainsFunc(byCA[ca], func(l crl) bool { return l.serials[serial] }) {
 				missing[ca+serial] = true
 				needed = true
 			}
 		}
 		if needed {
-			r.lists = append(r.lists, old)
+			kept = append(kept, old)
 		}
 	}
-	return len(missing)
+	return kept, len(missing)
 }
 
 // droppedSince returns the serial numbers that previous revokes and r does not, in order.
@@ -149,11 +192,7 @@ func (r *revocations) droppedSince(previous *revocations, issuers []*x509.Certif
 	if r.digest == previous.digest {
 		return nil
 	}
-	byCA := map[string][]crl{}
-	for _, l := range r.lists {
-		ca, _ := l.ca(issuers)
-		byCA[ca] = append(byCA[ca], l)
-	}
+	byCA := groupByCA(r.lists, issuers)
 	for _, old := range previous.lists {
 		ca, _ := old.ca(issuers)
 		for _, entry := range old.RevokedCertificateEntries {

@@ -191,10 +191,7 @@ func TestCRL_Adopted(t *testing.T) {
 	if err := os.WriteFile(path, list(a, 5, alice), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	server, err := OpenWithCRL(open(t, a, "s1", "s1").files, path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	files := open(t, a, "s1", "s1").files
 	for name, tt := range map[string]struct {
 		list []byte
 		want error
@@ -204,6 +201,10 @@ func TestCRL_Adopted(t *testing.T) {
 		"another CA": {list(authority(t), 6, bob), nil},
 		"truncated":  {list(a, 6, bob)[:50], nil},
 	} {
+		server, err := OpenWithCRL(files, path)
+		if err != nil {
+			t.Fatal(err)
+		}
 		server.AdoptCRLs([][]byte{tt.list})
 		if err, _ := handshake(t, server, bob, Members, "s1:1"); !errors.Is(err, tt.want) {
 			t.Errorf("%s: got %v, want %v", name, err, tt.want)
@@ -211,5 +212,40 @@ func TestCRL_Adopted(t *testing.T) {
 		if err, _ := handshake(t, server, alice, Members, "s1:1"); !errors.Is(err, ErrRevoked) {
 			t.Errorf("%s: got %v for the client in the file, want ErrRevoked", name, err)
 		}
+	}
+}
+
+func TestCRL_BesideCA(t *testing.T) {
+	a := authority(t)
+	server, alice := openApart(t, a, "s1", "s1"), open(t, a, "alice")
+	path := filepath.Join(filepath.Dir(server.files.CA), AuthorityCRL)
+	check := func(step string, stepErr, want error, problem string) {
+		t.Helper()
+		if stepErr != nil {
+			t.Fatal(stepErr)
+		}
+		if err, _ := handshake(t, server, alice, Members, "s1:1"); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", step, err, want)
+		}
+		wantError(t, step, server.Problem(), problem)
+	}
+	check("no list", nil, nil, "")
+	check("a stray list", os.WriteFile(path, crlOf(t, authority(t), serialOf(alice), nil), 0o600), nil, "no CA in the CA file")
+	_, err := Open(server.files)
+	wantError(t, "a start with a stray list", err, "move it away")
+	check("the stray list is moved away", os.Remove(path), nil, "")
+	check("a list appears", os.WriteFile(path, crlOf(t, a, serialOf(alice), nil), 0o600), ErrRevoked, "")
+	check("the list is deleted", os.Remove(path), ErrRevoked, "lacks 1 ")
+}
+
+// Nothing renews the list of an Authority, so it must not become outdated before the CA expires.
+func TestAuthority_FirstCRLLastsAsLongAsCA(t *testing.T) {
+	a := authority(t)
+	lists, err := readCRLs(a.crlPath())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := lists[0].NextUpdate, a.NotAfter(); !got.Equal(want) {
+		t.Errorf("got the next update %v, want %v", got, want)
 	}
 }

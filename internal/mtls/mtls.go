@@ -5,8 +5,8 @@
 // each connection with [Keys.Client]. Both reload the files when they change, so a certificate can
 // be rotated without a restart. Open returns nil for the zero Files, and nil Keys leave connections
 // unencrypted. [Keys.Status] tells a server whether its peers will accept its certificate.
-// [OpenWithCRL] adds a certificate revocation list. A connection is closed once its peer would fail
-// a new handshake.
+// Keys also apply certificate revocation lists: those in ca.crl beside the CA file, and those of
+// [Keys.AdoptCRLs]. A connection is closed once its peer would fail a new handshake.
 //
 // An [Authority] creates such files for users who have no CA.
 package mtls
@@ -69,7 +69,7 @@ func (f Files) all() [3]file { return [3]file{{"Cert", f.Cert}, {"Key", f.Key}, 
 // unchanged.
 type Keys struct {
 	files Files
-	crl   string // the path of the CRL file, or ""
+	crl   crlFile
 	open  openConns
 
 	admit    func(*x509.Certificate) error // the rule for Servers
@@ -78,17 +78,18 @@ type Keys struct {
 	warn     func(message string, args ...any)
 
 	state    atomic.Pointer[fileState]
-	adopted  atomic.Pointer[[]crl] // see AdoptCRLs
-	checking chan struct{}         // held while the files are checked
-	hung     atomic.Bool           // that check has timed out
+	adopted  *adoptedLists
+	known    atomic.Pointer[knownLists] // the cache of knownLists
+	checking chan struct{}              // held while the files are checked
+	hung     atomic.Bool                // that check has timed out
 }
 
-// Open loads the files. It returns nil Keys for the zero Files. The error is from [Files.Validate],
-// or is a [*FileError].
+// Open loads the files, and [AuthorityCRL] in the directory of the CA file whenever it exists. It
+// returns nil Keys for the zero Files. The error is from [Files.Validate], or is a [*FileError].
 func Open(f Files) (*Keys, error) { return OpenWithCRL(f, "") }
 
-// OpenWithCRL is like [Open], and also loads a file of certificate revocation lists, unless its path
-// is empty. Revoked peers are then rejected.
+// OpenWithCRL is like [Open], but reads the certificate revocation lists from another file, which
+// must exist, unless that path is empty.
 func OpenWithCRL(f Files, crl string) (*Keys, error) {
 	if crl != "" && f == (Files{}) {
 		return nil, &FileError{"CRL", crl, errors.New("requires a certificate, a key and a CA")}
@@ -96,14 +97,17 @@ func OpenWithCRL(f Files, crl string) (*Keys, error) {
 	if err := f.Validate(); err != nil || f == (Files{}) {
 		return nil, err
 	}
-	k := &Keys{files: f, crl: crl, admit: func(c *x509.Certificate) error { return CheckServer(c) }, checking: make(chan struct{}, 1)}
+	k := &Keys{files: f, crl: crlFileOf(f, crl), adopted: newAdoptedLists(), checking: make(chan struct{}, 1)}
+	k.admit = func(c *x509.Certificate) error { return CheckServer(c) }
 	k.open.peers = map[*trackedConn]*admission{}
 	k.warn = func(string, ...any) {}
-	k.AdoptCRLs(nil)
-	s := fileState{revocations: noRevocations}.check(f, crl, true)
+	s := fileState{revocations: noRevocations}.check(f, k.crl, true)
 	k.state.Store(s)
 	return k, s.err
 }
+
+// CRLPath returns the path of the CRL file, which may be missing. k must not be nil.
+func (k *Keys) CRLPath() string { return k.crl.path }
 
 // Configure sets how the roles of peers are determined, and the function that logs closed
 // connections and problems of the files. Call it before k is used.

@@ -28,14 +28,12 @@ type fileState struct {
 // changed. It retries after a failure even if none has, because the cause may have been a
 // permission. The CRL and the other files are loaded independently, so that a bad renewal does not
 // delay a revocation, nor the reverse.
-func (s fileState) check(files Files, crl string, force bool) *fileState {
+func (s fileState) check(files Files, crl crlFile, force bool) *fileState {
 	var infos [4]fs.FileInfo
 	for i, f := range files.all() {
 		infos[i], _ = os.Stat(f.path) // load reports the error
 	}
-	if crl != "" {
-		infos[3], _ = os.Stat(crl)
-	}
+	infos[3], _ = os.Stat(crl.path)
 	changed := !slices.EqualFunc(infos[:], s.seen[:], sameFile)
 	if changed {
 		s.seen = infos
@@ -47,7 +45,7 @@ func (s fileState) check(files Files, crl string, force bool) *fileState {
 		if s.err == nil {
 			s.credentials = c
 		}
-		if crl != "" && s.credentials != nil {
+		if s.credentials != nil {
 			if r, err := loadRevocations(crl, s.credentials.issuers, s.revocations); err == nil {
 				s.revocations = r
 			} else if s.err == nil {
@@ -119,7 +117,7 @@ const loggedSerialsMax = 100
 func (k *Keys) reportDropped(previous, s *fileState) {
 	if serials := s.revocations.droppedSince(previous.revocations, s.credentials.issuers); len(serials) > 0 {
 		k.warn("the new CRL drops revocations; revoke those certificates again, unless they have expired or their CA is retired",
-			"path", k.crl, "count", len(serials), "serials", strings.Join(serials[:min(len(serials), loggedSerialsMax)], ","))
+			"path", k.crl.path, "count", len(serials), "serials", strings.Join(serials[:min(len(serials), loggedSerialsMax)], ","))
 	}
 }
 

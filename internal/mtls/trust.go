@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/berth/berth/internal/role"
@@ -64,19 +63,11 @@ func (c *credentials) extend(chain []*x509.Certificate) []*x509.Certificate {
 // summary, whatever their order and format.
 type Trust struct{ CAs, Revoked string }
 
-// Trust returns the summary of the loaded files. k must not be nil.
+// Trust returns the summary of the loaded files. It omits adopted lists, so that a server's old file
+// is still noticed. k must not be nil.
 func (k *Keys) Trust() Trust {
 	s := k.state.Load()
 	return Trust{CAs: s.credentials.summary, Revoked: s.revocations.summary}
-}
-
-// MayLackRevocations compares two values of [Trust.Revoked]. It reports whether the process with own
-// may miss a revocation of the other, or has no file to receive one.
-func MayLackRevocations(own, other string) bool {
-	if own == other || other == noRevocations.summary {
-		return false
-	}
-	return own == noRevocations.summary || !strings.HasPrefix(other, "0 ")
 }
 
 // Problem reloads the files if they have changed. It returns why they cannot be loaded, or why the
@@ -93,34 +84,6 @@ type trustVersion struct {
 
 func (k *Keys) trustVersion(s *fileState) trustVersion {
 	return trustVersion{s.credentials.summary, s.revocations.digest, k.adopted.Load()}
-}
-
-// CRLs returns the lists from the CRL file in DER, and a digest of them.
-func (k *Keys) CRLs() (lists [][]byte, digest string) {
-	if k == nil {
-		return nil, ""
-	}
-	r := k.state.Load().revocations
-	for _, l := range r.lists {
-		lists = append(lists, l.Raw)
-	}
-	return lists, r.digest
-}
-
-// AdoptCRLs applies the [Keys.CRLs] of other processes, instead of those of the previous call. Their
-// source needs no trust: a list counts only for the CA that has signed it, and lifts no revocation.
-// [Keys.Trust] omits them, so that an old file is still noticed. k must not be nil.
-func (k *Keys) AdoptCRLs(lists [][]byte) {
-	var adopted []crl
-	for _, der := range lists {
-		if slices.ContainsFunc(adopted, func(l crl) bool { return bytes.Equal(l.Raw, der) }) {
-			continue
-		}
-		if list, err := parseCRL(der); err == nil {
-			adopted = append(adopted, newCRL(list))
-		}
-	}
-	k.adopted.Store(&adopted)
 }
 
 // summarize returns the number of distinct items and a hash of them. It reorders items.

@@ -161,10 +161,10 @@ func (l *trustLab) list(by *issued, revoked ...*issued) string {
 // Every port applies the same trust, to new and to open connections.
 func TestTrust_Changes(t *testing.T) {
 	hasBothCAs := func(s chainShape) bool { return (s.sent || s.inBundle) && !s.withoutRoot }
-	revoke := func(l *trustLab) { l.write(l.judge.crl, l.list(l.own)+l.list(l.issuer, l.leaf)) }
+	revoke := func(l *trustLab) { l.write(l.judge.crl.path, l.list(l.own)+l.list(l.issuer, l.leaf)) }
 	forge := func(l *trustLab) {
 		namesake := issue(l.T, nil, l.issuer.cert.Subject.CommonName, time.Hour)
-		l.write(l.judge.crl, l.list(l.own)+l.list(namesake, l.leaf))
+		l.write(l.judge.crl.path, l.list(l.own)+l.list(namesake, l.leaf))
 	}
 	leaveBehind := func(l *trustLab) {
 		block, _ := pem.Decode([]byte(l.list(l.issuer, l.leaf)))
@@ -178,11 +178,11 @@ func TestTrust_Changes(t *testing.T) {
 		open, fresh bool // which connections work afterwards
 		reconnects  bool // a client closes its connection to a server
 	}{
-		"same serial of another CA": {apply: func(l *trustLab) { l.write(l.judge.crl, l.list(l.own, l.leaf)) }, open: true, fresh: true},
+		"same serial of another CA": {apply: func(l *trustLab) { l.write(l.judge.crl.path, l.list(l.own, l.leaf)) }, open: true, fresh: true},
 		"forged list":               {apply: forge, open: true, fresh: true},
 		"CA file unreadable":        {apply: func(l *trustLab) { l.write(l.judge.files.CA, "") }, open: true, fresh: true},
 		"CA removed":                {apply: func(l *trustLab) { l.write(l.judge.files.CA, l.own.certPEM) }},
-		"intermediate revoked":      {apply: func(l *trustLab) { l.write(l.judge.crl, l.list(l.root, l.issuer)) }, only: hasBothCAs},
+		"intermediate revoked":      {apply: func(l *trustLab) { l.write(l.judge.crl.path, l.list(l.root, l.issuer)) }, only: hasBothCAs},
 		"revoked":                   {apply: revoke},
 		"revoked on another server": {apply: leaveBehind},
 		"expired":                   {apply: expire},
@@ -256,7 +256,7 @@ func TestTrust_OldCopy(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newTrustLab(t, shape)
 				for _, list := range []string{l.list(l.issuer, l.leaf), l.list(l.issuer)} {
-					l.write(l.judge.crl, l.list(l.own)+list)
+					l.write(l.judge.crl.path, l.list(l.own)+list)
 					wantError(t, "ForceReload", l.judge.ForceReload(), "")
 				}
 				wantError(t, "IncompleteCRL", l.judge.Status().IncompleteCRL, "lacks 1 ")
@@ -273,8 +273,8 @@ func TestTrust_EqualRevocations(t *testing.T) {
 	l := newTrustLab(t, chainShape{sent: true})
 	var summaries []string
 	for _, files := range []Files{l.judge.files, l.judge.files, l.peer.files} {
-		l.write(l.judge.crl, l.list(l.own)+l.list(l.issuer, l.leaf))
-		k, err := OpenWithCRL(files, l.judge.crl)
+		l.write(l.judge.crl.path, l.list(l.own)+l.list(l.issuer, l.leaf))
+		k, err := OpenWithCRL(files, l.judge.crl.path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -647,7 +647,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 0}
 }
 
 type SnapshotChange_Type int32
@@ -705,7 +705,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -772,7 +772,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164, 0}
 }
 
 type PlacementEvent_Type int32
@@ -835,7 +835,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167, 0}
 }
 
 type WatchReset_Why int32
@@ -895,7 +895,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171, 0}
 }
 
 type Event_Type int32
@@ -1048,7 +1048,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176, 0}
 }
 
 type Identity struct {
@@ -8653,9 +8653,12 @@ type Join struct {
 	// of these kinds that settle on placement.
 	IdleTimeoutMs map[string]uint64 `protobuf:"bytes,30,rep,name=idle_timeout_ms,json=idleTimeoutMs,proto3" json:"idle_timeout_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The kinds for which the member has an alarm callback. It gets AlarmOrders only for these.
-	AlarmKinds    []string `protobuf:"bytes,60,rep,name=alarm_kinds,json=alarmKinds,proto3" json:"alarm_kinds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AlarmKinds []string `protobuf:"bytes,60,rep,name=alarm_kinds,json=alarmKinds,proto3" json:"alarm_kinds,omitempty"`
+	// The digest of the last Revocations that the member has applied, or empty before the first. If it
+	// is unset, the leader sends no lists.
+	RevocationsDigest *string `protobuf:"bytes,61,opt,name=revocations_digest,json=revocationsDigest,proto3,oneof" json:"revocations_digest,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Join) Reset() {
@@ -8730,6 +8733,13 @@ func (x *Join) GetAlarmKinds() []string {
 	return nil
 }
 
+func (x *Join) GetRevocationsDigest() string {
+	if x != nil && x.RevocationsDigest != nil {
+		return *x.RevocationsDigest
+	}
+	return ""
+}
+
 // Resume continues an incarnation after a lost connection or a leader change. The member must not
 // resume an incarnation whose lease has expired on its own clock.
 type Resume struct {
@@ -8745,8 +8755,10 @@ type Resume struct {
 	// The same as in the incarnation's Join.
 	IdleTimeoutMs map[string]uint64 `protobuf:"bytes,30,rep,name=idle_timeout_ms,json=idleTimeoutMs,proto3" json:"idle_timeout_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	AlarmKinds    []string          `protobuf:"bytes,60,rep,name=alarm_kinds,json=alarmKinds,proto3" json:"alarm_kinds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The same as in Join.
+	RevocationsDigest *string `protobuf:"bytes,61,opt,name=revocations_digest,json=revocationsDigest,proto3,oneof" json:"revocations_digest,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Resume) Reset() {
@@ -8826,6 +8838,13 @@ func (x *Resume) GetAlarmKinds() []string {
 		return x.AlarmKinds
 	}
 	return nil
+}
+
+func (x *Resume) GetRevocationsDigest() string {
+	if x != nil && x.RevocationsDigest != nil {
+		return *x.RevocationsDigest
+	}
+	return ""
 }
 
 // Keepalive requests a lease renewal. Send one every quarter of the TTL, each with a new nonce.
@@ -9830,7 +9849,9 @@ type Welcome struct {
 	// Alive.
 	Servers *Servers `protobuf:"bytes,7,opt,name=servers,proto3" json:"servers,omitempty"`
 	// Always true. Without it, a member of 0.13.0 sends no AlarmReports.
-	KnowsAlarms   bool `protobuf:"varint,60,opt,name=knows_alarms,json=knowsAlarms,proto3" json:"knows_alarms,omitempty"`
+	KnowsAlarms bool `protobuf:"varint,60,opt,name=knows_alarms,json=knowsAlarms,proto3" json:"knows_alarms,omitempty"`
+	// Set if the lists have another digest than revocations_digest of the request.
+	Revocations   *Revocations `protobuf:"bytes,61,opt,name=revocations,proto3" json:"revocations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9921,6 +9942,13 @@ func (x *Welcome) GetKnowsAlarms() bool {
 	return false
 }
 
+func (x *Welcome) GetRevocations() *Revocations {
+	if x != nil {
+		return x.Revocations
+	}
+	return nil
+}
+
 // Alive is the response to Keepalive. The lease lasts for ttl from when the member sent the request,
 // not from when the response arrives. A ttl of zero means that the lease is not extended: the member
 // is blocked, will be asked to stop its activations, and will end.
@@ -9933,6 +9961,8 @@ type Alive struct {
 	// The member's kinds that are rebalanced by requests. It should report them in each Keepalive,
 	// until an Alive no longer lists them.
 	CountRequests []string `protobuf:"bytes,60,rep,name=count_requests,json=countRequests,proto3" json:"count_requests,omitempty"`
+	// Set whenever the lists have changed, if the stream's first request had a revocations_digest.
+	Revocations   *Revocations `protobuf:"bytes,61,opt,name=revocations,proto3" json:"revocations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9991,6 +10021,13 @@ func (x *Alive) GetServers() *Servers {
 func (x *Alive) GetCountRequests() []string {
 	if x != nil {
 		return x.CountRequests
+	}
+	return nil
+}
+
+func (x *Alive) GetRevocations() *Revocations {
+	if x != nil {
+		return x.Revocations
 	}
 	return nil
 }
@@ -12086,9 +12123,11 @@ func (x *ServerStatusResponse) GetSettings() map[string]string {
 }
 
 type DiscoverRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The same as in Join, for a process that has no member stream.
+	RevocationsDigest *string `protobuf:"bytes,1,opt,name=revocations_digest,json=revocationsDigest,proto3,oneof" json:"revocations_digest,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DiscoverRequest) Reset() {
@@ -12121,10 +12160,19 @@ func (*DiscoverRequest) Descriptor() ([]byte, []int) {
 	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
 }
 
+func (x *DiscoverRequest) GetRevocationsDigest() string {
+	if x != nil && x.RevocationsDigest != nil {
+		return *x.RevocationsDigest
+	}
+	return ""
+}
+
 type DiscoverResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unset until the server has joined the cluster.
-	Servers       *Servers `protobuf:"bytes,1,opt,name=servers,proto3" json:"servers,omitempty"`
+	Servers *Servers `protobuf:"bytes,1,opt,name=servers,proto3" json:"servers,omitempty"`
+	// Set if the lists have another digest than revocations_digest of the request.
+	Revocations   *Revocations `protobuf:"bytes,2,opt,name=revocations,proto3" json:"revocations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12166,6 +12214,79 @@ func (x *DiscoverResponse) GetServers() *Servers {
 	return nil
 }
 
+func (x *DiscoverResponse) GetRevocations() *Revocations {
+	if x != nil {
+		return x.Revocations
+	}
+	return nil
+}
+
+// Revocations holds the certificate revocation lists that a server applies, for the receiver's own
+// connections. The receiver must apply a list only to the certificates of the CA that has signed it,
+// and must keep an earlier list until that CA has signed a newer one.
+type Revocations struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies the server's lists. It is empty if the server has none.
+	Digest string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// X.509 CRLs in DER, at most 1 MiB in all.
+	Lists [][]byte `protobuf:"bytes,2,rep,name=lists,proto3" json:"lists,omitempty"`
+	// How many lists are missing because of that limit.
+	Omitted       uint32 `protobuf:"varint,3,opt,name=omitted,proto3" json:"omitted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revocations) Reset() {
+	*x = Revocations{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revocations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revocations) ProtoMessage() {}
+
+func (x *Revocations) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revocations.ProtoReflect.Descriptor instead.
+func (*Revocations) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+}
+
+func (x *Revocations) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *Revocations) GetLists() [][]byte {
+	if x != nil {
+		return x.Lists
+	}
+	return nil
+}
+
+func (x *Revocations) GetOmitted() uint32 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
+}
+
 // Servers lists the cluster's server addresses, so that clients can discover replacement servers.
 type Servers struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -12179,7 +12300,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12191,7 +12312,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12204,7 +12325,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -12229,7 +12350,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12241,7 +12362,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12254,7 +12375,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
 }
 
 type WatchLeaderResponse struct {
@@ -12272,7 +12393,7 @@ type WatchLeaderResponse struct {
 
 func (x *WatchLeaderResponse) Reset() {
 	*x = WatchLeaderResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12284,7 +12405,7 @@ func (x *WatchLeaderResponse) String() string {
 func (*WatchLeaderResponse) ProtoMessage() {}
 
 func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12297,7 +12418,7 @@ func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderResponse.ProtoReflect.Descriptor instead.
 func (*WatchLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *WatchLeaderResponse) GetServer() string {
@@ -12337,7 +12458,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12349,7 +12470,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12362,7 +12483,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -12381,7 +12502,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12393,7 +12514,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12406,7 +12527,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -12426,7 +12547,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12438,7 +12559,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12451,7 +12572,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -12470,7 +12591,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12482,7 +12603,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12495,7 +12616,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -12513,7 +12634,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12525,7 +12646,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12538,7 +12659,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -12556,7 +12677,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12568,7 +12689,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12581,7 +12702,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -12632,7 +12753,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12644,7 +12765,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12657,7 +12778,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -12697,7 +12818,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12709,7 +12830,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12722,7 +12843,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -12778,7 +12899,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12790,7 +12911,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12803,7 +12924,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -13014,7 +13135,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13026,7 +13147,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13039,7 +13160,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -13125,7 +13246,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13137,7 +13258,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13150,7 +13271,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -13259,7 +13380,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13271,7 +13392,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13284,7 +13405,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -13337,7 +13458,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13349,7 +13470,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13362,7 +13483,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -13457,7 +13578,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13469,7 +13590,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13482,7 +13603,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *Plan) GetCluster() string {
@@ -13559,7 +13680,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13571,7 +13692,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13584,7 +13705,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -13657,7 +13778,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13669,7 +13790,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13682,7 +13803,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -13791,7 +13912,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13803,7 +13924,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13816,7 +13937,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -13899,7 +14020,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13911,7 +14032,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13924,7 +14045,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -13980,7 +14101,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13992,7 +14113,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14005,7 +14126,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -14075,7 +14196,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14087,7 +14208,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14100,7 +14221,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -14221,7 +14342,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14233,7 +14354,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14246,7 +14367,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -14325,7 +14446,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14337,7 +14458,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14350,7 +14471,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -14405,7 +14526,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14417,7 +14538,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14430,7 +14551,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -14480,7 +14601,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14492,7 +14613,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14505,7 +14626,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -14538,7 +14659,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14550,7 +14671,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14563,7 +14684,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -14628,7 +14749,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14640,7 +14761,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14653,7 +14774,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ListEventsRequest) GetSince() *durationpb.Duration {
@@ -14716,7 +14837,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14728,7 +14849,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14741,7 +14862,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -14796,7 +14917,7 @@ type EventGap struct {
 
 func (x *EventGap) Reset() {
 	*x = EventGap{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14808,7 +14929,7 @@ func (x *EventGap) String() string {
 func (*EventGap) ProtoMessage() {}
 
 func (x *EventGap) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14821,7 +14942,7 @@ func (x *EventGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventGap.ProtoReflect.Descriptor instead.
 func (*EventGap) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *EventGap) GetAfterIndex() uint64 {
@@ -14912,7 +15033,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14924,7 +15045,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14937,7 +15058,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -15137,7 +15258,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15149,7 +15270,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15162,7 +15283,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -15216,7 +15337,7 @@ type CallGroup struct {
 
 func (x *CallGroup) Reset() {
 	*x = CallGroup{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15228,7 +15349,7 @@ func (x *CallGroup) String() string {
 func (*CallGroup) ProtoMessage() {}
 
 func (x *CallGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15241,7 +15362,7 @@ func (x *CallGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
 func (*CallGroup) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *CallGroup) GetCommon() *Call {
@@ -15312,7 +15433,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15324,7 +15445,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15337,7 +15458,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *Call) GetId() uint64 {
@@ -15409,7 +15530,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15421,7 +15542,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15434,7 +15555,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{179}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -15493,7 +15614,7 @@ type GrantedResults struct {
 
 func (x *GrantedResults) Reset() {
 	*x = GrantedResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15505,7 +15626,7 @@ func (x *GrantedResults) String() string {
 func (*GrantedResults) ProtoMessage() {}
 
 func (x *GrantedResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15518,7 +15639,7 @@ func (x *GrantedResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
 func (*GrantedResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{180}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *GrantedResults) GetIds() []uint64 {
@@ -15562,7 +15683,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15574,7 +15695,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15587,7 +15708,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{181}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -15652,7 +15773,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15664,7 +15785,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15677,7 +15798,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{182}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -15762,7 +15883,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15774,7 +15895,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15870,7 +15991,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15882,7 +16003,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15968,7 +16089,7 @@ type KindBalance_BusyKey struct {
 
 func (x *KindBalance_BusyKey) Reset() {
 	*x = KindBalance_BusyKey{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15980,7 +16101,7 @@ func (x *KindBalance_BusyKey) String() string {
 func (*KindBalance_BusyKey) ProtoMessage() {}
 
 func (x *KindBalance_BusyKey) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16027,7 +16148,7 @@ type KindRequests_Key struct {
 
 func (x *KindRequests_Key) Reset() {
 	*x = KindRequests_Key{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16039,7 +16160,7 @@ func (x *KindRequests_Key) String() string {
 func (*KindRequests_Key) ProtoMessage() {}
 
 func (x *KindRequests_Key) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16080,7 +16201,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16092,7 +16213,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16105,7 +16226,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -16149,7 +16270,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16161,7 +16282,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16174,7 +16295,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -16237,7 +16358,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16249,7 +16370,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16262,7 +16383,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -16297,7 +16418,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16309,7 +16430,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16322,7 +16443,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -16376,7 +16497,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16388,7 +16509,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16401,7 +16522,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -16465,7 +16586,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16477,7 +16598,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16490,7 +16611,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -16555,7 +16676,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16567,7 +16688,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16580,7 +16701,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -16620,7 +16741,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16632,7 +16753,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16645,7 +16766,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -16691,7 +16812,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16703,7 +16824,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16716,7 +16837,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -17456,7 +17577,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\boverflow\x18P \x01(\v2\x12.berth.v1.OverflowH\x00R\boverflow\x12C\n" +
 	"\x0fdeclare_stopped\x18Q \x01(\v2\x18.berth.v1.DeclareStoppedH\x00R\x0edeclareStopped\x12=\n" +
 	"\ralarm_reports\x18< \x01(\v2\x16.berth.v1.AlarmReportsH\x00R\falarmReportsB\t\n" +
-	"\amessage\"\xb8\x03\n" +
+	"\amessage\"\x83\x04\n" +
 	"\x04Join\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.berth.v1.MemberR\x06member\x12%\n" +
 	"\x05retry\x18\x02 \x01(\v2\x0f.berth.v1.RetryR\x05retry\x12H\n" +
@@ -17464,13 +17585,15 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0ereports_starts\x18\x03 \x01(\bR\rreportsStarts\x12I\n" +
 	"\x0fidle_timeout_ms\x18\x1e \x03(\v2!.berth.v1.Join.IdleTimeoutMsEntryR\ridleTimeoutMs\x12\x1f\n" +
 	"\valarm_kinds\x18< \x03(\tR\n" +
-	"alarmKinds\x1a@\n" +
+	"alarmKinds\x122\n" +
+	"\x12revocations_digest\x18= \x01(\tH\x00R\x11revocationsDigest\x88\x01\x01\x1a@\n" +
 	"\x12MaxActivatingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a@\n" +
 	"\x12IdleTimeoutMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbf\x03\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x15\n" +
+	"\x13_revocations_digest\"\x8a\x04\n" +
 	"\x06Resume\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x12\x18\n" +
@@ -17479,13 +17602,15 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0ereports_starts\x18\x04 \x01(\bR\rreportsStarts\x12K\n" +
 	"\x0fidle_timeout_ms\x18\x1e \x03(\v2#.berth.v1.Resume.IdleTimeoutMsEntryR\ridleTimeoutMs\x12\x1f\n" +
 	"\valarm_kinds\x18< \x03(\tR\n" +
-	"alarmKinds\x1a@\n" +
+	"alarmKinds\x122\n" +
+	"\x12revocations_digest\x18= \x01(\tH\x00R\x11revocationsDigest\x88\x01\x01\x1a@\n" +
 	"\x12MaxActivatingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a@\n" +
 	"\x12IdleTimeoutMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"w\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x15\n" +
+	"\x13_revocations_digest\"w\n" +
 	"\tKeepalive\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x17\n" +
 	"\x04load\x18< \x01(\x01H\x00R\x04load\x88\x01\x01\x122\n" +
@@ -17546,7 +17671,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05owned\x18\x1e \x01(\v2\x0f.berth.v1.OwnedH\x00R\x05owned\x12:\n" +
 	"\falarm_orders\x18< \x01(\v2\x15.berth.v1.AlarmOrdersH\x00R\valarmOrders\x12@\n" +
 	"\x0ealarm_outcomes\x18= \x01(\v2\x17.berth.v1.AlarmOutcomesH\x00R\ralarmOutcomesB\t\n" +
-	"\amessage\"\x84\x02\n" +
+	"\amessage\"\xbd\x02\n" +
 	"\aWelcome\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x18\n" +
@@ -17555,12 +17680,14 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05nonce\x18\x05 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04term\x18\x06 \x01(\x04R\x04term\x12+\n" +
 	"\aservers\x18\a \x01(\v2\x11.berth.v1.ServersR\aservers\x12!\n" +
-	"\fknows_alarms\x18< \x01(\bR\vknowsAlarms\"\x9e\x01\n" +
+	"\fknows_alarms\x18< \x01(\bR\vknowsAlarms\x127\n" +
+	"\vrevocations\x18= \x01(\v2\x15.berth.v1.RevocationsR\vrevocations\"\xd7\x01\n" +
 	"\x05Alive\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12+\n" +
 	"\aservers\x18\x03 \x01(\v2\x11.berth.v1.ServersR\aservers\x12%\n" +
-	"\x0ecount_requests\x18< \x03(\tR\rcountRequests\"\x1e\n" +
+	"\x0ecount_requests\x18< \x03(\tR\rcountRequests\x127\n" +
+	"\vrevocations\x18= \x01(\v2\x15.berth.v1.RevocationsR\vrevocations\"\x1e\n" +
 	"\x04Gone\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\".\n" +
 	"\bActivate\x12\"\n" +
@@ -17756,10 +17883,17 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
-	"\v_generation\"\x11\n" +
-	"\x0fDiscoverRequest\"?\n" +
+	"\v_generation\"\\\n" +
+	"\x0fDiscoverRequest\x122\n" +
+	"\x12revocations_digest\x18\x01 \x01(\tH\x00R\x11revocationsDigest\x88\x01\x01B\x15\n" +
+	"\x13_revocations_digest\"x\n" +
 	"\x10DiscoverResponse\x12+\n" +
-	"\aservers\x18\x01 \x01(\v2\x11.berth.v1.ServersR\aservers\"=\n" +
+	"\aservers\x18\x01 \x01(\v2\x11.berth.v1.ServersR\aservers\x127\n" +
+	"\vrevocations\x18\x02 \x01(\v2\x15.berth.v1.RevocationsR\vrevocations\"U\n" +
+	"\vRevocations\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
+	"\x05lists\x18\x02 \x03(\fR\x05lists\x12\x18\n" +
+	"\aomitted\x18\x03 \x01(\rR\aomitted\"=\n" +
 	"\aServers\x12\x1c\n" +
 	"\taddresses\x18\x01 \x03(\tR\taddresses\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\x14\n" +
@@ -18286,7 +18420,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 206)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 207)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -18447,100 +18581,101 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*ServerStatusResponse)(nil),       // 156: berth.v1.ServerStatusResponse
 	(*DiscoverRequest)(nil),            // 157: berth.v1.DiscoverRequest
 	(*DiscoverResponse)(nil),           // 158: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 159: berth.v1.Servers
-	(*WatchLeaderRequest)(nil),         // 160: berth.v1.WatchLeaderRequest
-	(*WatchLeaderResponse)(nil),        // 161: berth.v1.WatchLeaderResponse
-	(*RemoveServerRequest)(nil),        // 162: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 163: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 164: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 165: berth.v1.TransferLeadershipResponse
-	(*FinalizeUpgradeRequest)(nil),     // 166: berth.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),    // 167: berth.v1.FinalizeUpgradeResponse
-	(*SaveRequest)(nil),                // 168: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 169: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 170: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 171: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 172: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 173: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 174: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 175: berth.v1.Plan
-	(*PlanMove)(nil),                   // 176: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 177: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 178: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 179: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 180: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 181: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 182: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 183: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 184: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 185: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 186: berth.v1.WatchRecord
-	(*ListEventsRequest)(nil),          // 187: berth.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 188: berth.v1.ListEventsResponse
-	(*EventGap)(nil),                   // 189: berth.v1.EventGap
-	(*Event)(nil),                      // 190: berth.v1.Event
-	(*CallBatch)(nil),                  // 191: berth.v1.CallBatch
-	(*CallGroup)(nil),                  // 192: berth.v1.CallGroup
-	(*Call)(nil),                       // 193: berth.v1.Call
-	(*ResultBatch)(nil),                // 194: berth.v1.ResultBatch
-	(*GrantedResults)(nil),             // 195: berth.v1.GrantedResults
-	(*SettledResults)(nil),             // 196: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 197: berth.v1.CallResult
-	nil,                                // 198: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 199: berth.v1.Explanation.Candidate
-	nil,                                // 200: berth.v1.CountGroup.LabelsEntry
-	nil,                                // 201: berth.v1.Member.LabelsEntry
-	nil,                                // 202: berth.v1.Kind.RequireEntry
-	nil,                                // 203: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 204: berth.v1.KindBalance.Member
-	(*KindBalance_BusyKey)(nil),        // 205: berth.v1.KindBalance.BusyKey
-	nil,                                // 206: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 207: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 208: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 209: berth.v1.Resume.IdleTimeoutMsEntry
-	(*KindRequests_Key)(nil),           // 210: berth.v1.KindRequests.Key
-	nil,                                // 211: berth.v1.ServerStatusResponse.SettingsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 212: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 213: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 214: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 215: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 216: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 217: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 218: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 219: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 220: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 221: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 222: google.protobuf.Duration
+	(*Revocations)(nil),                // 159: berth.v1.Revocations
+	(*Servers)(nil),                    // 160: berth.v1.Servers
+	(*WatchLeaderRequest)(nil),         // 161: berth.v1.WatchLeaderRequest
+	(*WatchLeaderResponse)(nil),        // 162: berth.v1.WatchLeaderResponse
+	(*RemoveServerRequest)(nil),        // 163: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 164: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 165: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 166: berth.v1.TransferLeadershipResponse
+	(*FinalizeUpgradeRequest)(nil),     // 167: berth.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),    // 168: berth.v1.FinalizeUpgradeResponse
+	(*SaveRequest)(nil),                // 169: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 170: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 171: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 172: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 173: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 174: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 175: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 176: berth.v1.Plan
+	(*PlanMove)(nil),                   // 177: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 178: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 179: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 180: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 181: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 182: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 183: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 184: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 185: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 186: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 187: berth.v1.WatchRecord
+	(*ListEventsRequest)(nil),          // 188: berth.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 189: berth.v1.ListEventsResponse
+	(*EventGap)(nil),                   // 190: berth.v1.EventGap
+	(*Event)(nil),                      // 191: berth.v1.Event
+	(*CallBatch)(nil),                  // 192: berth.v1.CallBatch
+	(*CallGroup)(nil),                  // 193: berth.v1.CallGroup
+	(*Call)(nil),                       // 194: berth.v1.Call
+	(*ResultBatch)(nil),                // 195: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 196: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 197: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 198: berth.v1.CallResult
+	nil,                                // 199: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 200: berth.v1.Explanation.Candidate
+	nil,                                // 201: berth.v1.CountGroup.LabelsEntry
+	nil,                                // 202: berth.v1.Member.LabelsEntry
+	nil,                                // 203: berth.v1.Kind.RequireEntry
+	nil,                                // 204: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 205: berth.v1.KindBalance.Member
+	(*KindBalance_BusyKey)(nil),        // 206: berth.v1.KindBalance.BusyKey
+	nil,                                // 207: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 208: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 209: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 210: berth.v1.Resume.IdleTimeoutMsEntry
+	(*KindRequests_Key)(nil),           // 211: berth.v1.KindRequests.Key
+	nil,                                // 212: berth.v1.ServerStatusResponse.SettingsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 213: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 214: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 215: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 216: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 217: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 218: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 219: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 220: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 221: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 222: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 223: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	221, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	222, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	222, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	222, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	198, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	222, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	223, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	223, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	199, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	223, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	222, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	223, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	16,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	19,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	23,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	221, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	221, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	221, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	221, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	199, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	221, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	222, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	222, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	222, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	222, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	200, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	222, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	24,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	44,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
 	47,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	222, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	222, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	222, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	223, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	223, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	223, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	15,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	222, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	223, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	27,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	19,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	16,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -18554,15 +18689,15 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	29,  // 38: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
 	34,  // 39: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
 	19,  // 40: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	196, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	197, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
 	16,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	20,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	28,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	222, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	223, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	28,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	222, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	223, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -18575,23 +18710,23 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	43,  // 59: berth.v1.CountResponse.groups:type_name -> berth.v1.CountGroup
 	19,  // 60: berth.v1.CountResponse.read:type_name -> berth.v1.Read
 	0,   // 61: berth.v1.CountGroup.phase:type_name -> berth.v1.Placement.Phase
-	200, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
+	201, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
 	16,  // 63: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	29,  // 64: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	221, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	222, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	2,   // 66: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
 	44,  // 67: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	19,  // 68: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	221, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	222, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	222, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	223, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
 	2,   // 71: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
 	47,  // 72: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
 	19,  // 73: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
 	28,  // 74: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
 	19,  // 75: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
-	201, // 76: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	202, // 76: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 77: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	222, // 78: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	223, // 78: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	2,   // 79: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
 	52,  // 80: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	19,  // 81: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
@@ -18601,51 +18736,51 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 85: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	52,  // 86: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	19,  // 87: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	222, // 88: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	223, // 88: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	19,  // 89: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
 	19,  // 90: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
 	64,  // 91: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
 	64,  // 92: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	221, // 93: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	221, // 94: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	222, // 93: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	222, // 94: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	2,   // 95: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
 	66,  // 96: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	19,  // 97: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	222, // 98: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	223, // 98: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	28,  // 99: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	66,  // 100: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	16,  // 101: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
 	19,  // 102: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
 	28,  // 103: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 104: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	202, // 105: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	222, // 106: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	203, // 105: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	223, // 106: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	2,   // 107: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
 	73,  // 108: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	19,  // 109: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	28,  // 110: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	203, // 111: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	222, // 112: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	204, // 111: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	223, // 112: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	73,  // 113: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	19,  // 114: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	222, // 115: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	223, // 115: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
 	78,  // 116: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	81,  // 117: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
 	19,  // 118: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
 	4,   // 119: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	204, // 120: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	205, // 121: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
-	222, // 122: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	205, // 120: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	206, // 121: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
+	223, // 122: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
 	28,  // 123: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
 	78,  // 124: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	19,  // 125: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	222, // 126: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	222, // 127: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	222, // 128: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	223, // 126: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	223, // 127: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	223, // 128: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	28,  // 129: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
 	84,  // 130: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
 	19,  // 131: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	222, // 132: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	223, // 132: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
 	89,  // 133: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 134: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
 	19,  // 135: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
@@ -18655,22 +18790,22 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	96,  // 139: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
 	5,   // 140: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
 	6,   // 141: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	222, // 142: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	221, // 143: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	223, // 142: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	222, // 143: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
 	5,   // 144: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	222, // 145: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	222, // 146: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	223, // 145: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	223, // 146: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
 	28,  // 147: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	222, // 148: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	222, // 149: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	223, // 148: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	223, // 149: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
 	19,  // 150: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	222, // 151: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	223, // 151: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
 	89,  // 152: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 153: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 154: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
 	28,  // 155: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
 	95,  // 156: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	222, // 157: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	223, // 157: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
 	19,  // 158: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
 	2,   // 159: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
 	95,  // 160: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
@@ -18694,13 +18829,13 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	137, // 178: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
 	52,  // 179: berth.v1.Join.member:type_name -> berth.v1.Member
 	28,  // 180: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	206, // 181: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	207, // 182: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	208, // 183: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	209, // 184: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	207, // 181: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	208, // 182: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	209, // 183: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	210, // 184: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
 	114, // 185: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
-	222, // 186: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
-	210, // 187: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
+	223, // 186: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
+	211, // 187: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
 	109, // 188: berth.v1.Confirm.held:type_name -> berth.v1.Held
 	117, // 189: berth.v1.Failed.failures:type_name -> berth.v1.Failure
 	109, // 190: berth.v1.Failure.held:type_name -> berth.v1.Held
@@ -18722,227 +18857,230 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	131, // 206: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
 	135, // 207: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
 	139, // 208: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	222, // 209: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	159, // 210: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
-	222, // 211: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	159, // 212: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	109, // 213: berth.v1.Activate.held:type_name -> berth.v1.Held
-	109, // 214: berth.v1.Owned.held:type_name -> berth.v1.Held
-	109, // 215: berth.v1.Stop.held:type_name -> berth.v1.Held
-	134, // 216: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	109, // 217: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	136, // 218: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
-	109, // 219: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
-	138, // 220: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
-	7,   // 221: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
-	109, // 222: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
-	140, // 223: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	154, // 224: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	19,  // 225: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	24,  // 226: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	149, // 227: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	151, // 228: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	221, // 229: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	153, // 230: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	150, // 231: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	152, // 232: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	148, // 233: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
-	147, // 234: berth.v1.StatusResponse.overdue_alarm:type_name -> berth.v1.OverdueAlarm
-	222, // 235: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
-	8,   // 236: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 237: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	222, // 238: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 239: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	221, // 240: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	222, // 241: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	222, // 242: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	154, // 243: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	211, // 244: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
-	159, // 245: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	19,  // 246: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 247: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	2,   // 248: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
-	212, // 249: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	52,  // 250: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	73,  // 251: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	221, // 252: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
-	170, // 253: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	170, // 254: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	170, // 255: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	213, // 256: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	213, // 257: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	214, // 258: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	215, // 259: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	173, // 260: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 261: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	96,  // 262: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	96,  // 263: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 264: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 265: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 266: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	173, // 267: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	214, // 268: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	215, // 269: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	216, // 270: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	217, // 271: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	218, // 272: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	219, // 273: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	178, // 274: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 275: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 276: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 277: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	181, // 278: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 279: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	221, // 280: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 281: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 282: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	185, // 283: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	186, // 284: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	190, // 285: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	184, // 286: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	221, // 287: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 288: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 289: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	52,  // 290: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	95,  // 291: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	84,  // 292: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	73,  // 293: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	66,  // 294: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	222, // 295: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
-	14,  // 296: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
-	2,   // 297: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
-	190, // 298: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
-	189, // 299: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
-	19,  // 300: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
-	221, // 301: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
-	221, // 302: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
-	221, // 303: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 304: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	52,  // 305: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 306: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	66,  // 307: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	221, // 308: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	73,  // 309: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
-	73,  // 310: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
-	193, // 311: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	192, // 312: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	193, // 313: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 314: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 315: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	97,  // 316: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	101, // 317: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	197, // 318: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 319: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	196, // 320: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	195, // 321: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 322: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 323: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 324: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 325: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	98,  // 326: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	102, // 327: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	73,  // 328: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	73,  // 329: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	220, // 330: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 331: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 332: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 333: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 334: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 335: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 336: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 337: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	41,  // 338: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
-	45,  // 339: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	48,  // 340: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	50,  // 341: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	179, // 342: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	182, // 343: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	53,  // 344: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	55,  // 345: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	57,  // 346: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	59,  // 347: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	61,  // 348: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	110, // 349: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	63,  // 350: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	67,  // 351: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	69,  // 352: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	71,  // 353: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	74,  // 354: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	76,  // 355: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	79,  // 356: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	82,  // 357: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	85,  // 358: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	87,  // 359: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	90,  // 360: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	92,  // 361: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	97,  // 362: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	99,  // 363: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	101, // 364: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	103, // 365: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	105, // 366: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	107, // 367: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	145, // 368: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	155, // 369: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	157, // 370: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	160, // 371: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	187, // 372: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
-	162, // 373: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	164, // 374: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	166, // 375: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	168, // 376: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	191, // 377: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 378: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 379: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 380: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 381: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 382: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 383: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 384: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	42,  // 385: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
-	46,  // 386: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	49,  // 387: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	51,  // 388: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	180, // 389: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	183, // 390: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	54,  // 391: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	56,  // 392: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	58,  // 393: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	60,  // 394: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	62,  // 395: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	126, // 396: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	65,  // 397: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	68,  // 398: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	70,  // 399: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	72,  // 400: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	75,  // 401: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	77,  // 402: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	80,  // 403: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	83,  // 404: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	86,  // 405: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	88,  // 406: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	91,  // 407: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	93,  // 408: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	98,  // 409: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	100, // 410: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	102, // 411: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	104, // 412: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	106, // 413: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	108, // 414: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	146, // 415: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	156, // 416: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	158, // 417: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	161, // 418: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	188, // 419: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
-	163, // 420: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	165, // 421: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	167, // 422: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	169, // 423: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	194, // 424: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	378, // [378:425] is the sub-list for method output_type
-	331, // [331:378] is the sub-list for method input_type
-	331, // [331:331] is the sub-list for extension type_name
-	331, // [331:331] is the sub-list for extension extendee
-	0,   // [0:331] is the sub-list for field type_name
+	223, // 209: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	160, // 210: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
+	159, // 211: berth.v1.Welcome.revocations:type_name -> berth.v1.Revocations
+	223, // 212: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	160, // 213: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	159, // 214: berth.v1.Alive.revocations:type_name -> berth.v1.Revocations
+	109, // 215: berth.v1.Activate.held:type_name -> berth.v1.Held
+	109, // 216: berth.v1.Owned.held:type_name -> berth.v1.Held
+	109, // 217: berth.v1.Stop.held:type_name -> berth.v1.Held
+	134, // 218: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	109, // 219: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	136, // 220: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
+	109, // 221: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
+	138, // 222: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
+	7,   // 223: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
+	109, // 224: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
+	140, // 225: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
+	154, // 226: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	19,  // 227: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	24,  // 228: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	149, // 229: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	151, // 230: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	222, // 231: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	153, // 232: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	150, // 233: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	152, // 234: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	148, // 235: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
+	147, // 236: berth.v1.StatusResponse.overdue_alarm:type_name -> berth.v1.OverdueAlarm
+	223, // 237: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
+	8,   // 238: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 239: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	223, // 240: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 241: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	222, // 242: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	223, // 243: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	223, // 244: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	154, // 245: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	212, // 246: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
+	160, // 247: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	159, // 248: berth.v1.DiscoverResponse.revocations:type_name -> berth.v1.Revocations
+	19,  // 249: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 250: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 251: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	213, // 252: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	52,  // 253: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	73,  // 254: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	222, // 255: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
+	171, // 256: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	171, // 257: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	171, // 258: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	214, // 259: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	214, // 260: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	215, // 261: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	216, // 262: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	174, // 263: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 264: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	96,  // 265: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	96,  // 266: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 267: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 268: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 269: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	174, // 270: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	215, // 271: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	216, // 272: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	217, // 273: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	218, // 274: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	219, // 275: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	220, // 276: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	179, // 277: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 278: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 279: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 280: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	182, // 281: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 282: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	222, // 283: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 284: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 285: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	186, // 286: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	187, // 287: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	191, // 288: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	185, // 289: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	222, // 290: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 291: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 292: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	52,  // 293: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	95,  // 294: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	84,  // 295: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	73,  // 296: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	66,  // 297: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	223, // 298: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
+	14,  // 299: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
+	2,   // 300: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
+	191, // 301: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
+	190, // 302: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
+	19,  // 303: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
+	222, // 304: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
+	222, // 305: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
+	222, // 306: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 307: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	52,  // 308: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 309: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	66,  // 310: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	222, // 311: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	73,  // 312: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
+	73,  // 313: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
+	194, // 314: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	193, // 315: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	194, // 316: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 317: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 318: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	97,  // 319: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	101, // 320: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	198, // 321: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 322: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	197, // 323: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	196, // 324: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 325: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 326: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 327: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 328: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	98,  // 329: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	102, // 330: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	73,  // 331: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	73,  // 332: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	221, // 333: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 334: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 335: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 336: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 337: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 338: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 339: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 340: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	41,  // 341: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
+	45,  // 342: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	48,  // 343: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	50,  // 344: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	180, // 345: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	183, // 346: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	53,  // 347: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	55,  // 348: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	57,  // 349: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	59,  // 350: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	61,  // 351: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	110, // 352: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	63,  // 353: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	67,  // 354: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	69,  // 355: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	71,  // 356: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	74,  // 357: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	76,  // 358: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	79,  // 359: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	82,  // 360: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	85,  // 361: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	87,  // 362: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	90,  // 363: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	92,  // 364: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	97,  // 365: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	99,  // 366: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	101, // 367: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	103, // 368: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	105, // 369: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	107, // 370: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	145, // 371: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	155, // 372: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	157, // 373: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	161, // 374: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	188, // 375: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
+	163, // 376: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	165, // 377: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	167, // 378: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	169, // 379: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	192, // 380: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 381: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 382: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 383: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 384: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 385: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 386: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 387: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	42,  // 388: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
+	46,  // 389: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	49,  // 390: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	51,  // 391: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	181, // 392: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	184, // 393: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	54,  // 394: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	56,  // 395: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	58,  // 396: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	60,  // 397: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	62,  // 398: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	126, // 399: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	65,  // 400: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	68,  // 401: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	70,  // 402: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	72,  // 403: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	75,  // 404: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	77,  // 405: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	80,  // 406: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	83,  // 407: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	86,  // 408: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	88,  // 409: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	91,  // 410: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	93,  // 411: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	98,  // 412: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	100, // 413: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	102, // 414: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	104, // 415: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	106, // 416: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	108, // 417: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	146, // 418: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	156, // 419: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	158, // 420: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	162, // 421: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	189, // 422: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
+	164, // 423: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	166, // 424: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	168, // 425: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	170, // 426: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	195, // 427: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	381, // [381:428] is the sub-list for method output_type
+	334, // [334:381] is the sub-list for method input_type
+	334, // [334:334] is the sub-list for extension type_name
+	334, // [334:334] is the sub-list for extension extendee
+	0,   // [0:334] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -18970,6 +19108,8 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*FromMember_DeclareStopped)(nil),
 		(*FromMember_AlarmReports)(nil),
 	}
+	file_lookupclient_apiv1_berth_proto_msgTypes[96].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[97].OneofWrappers = []any{}
 	file_lookupclient_apiv1_berth_proto_msgTypes[98].OneofWrappers = []any{}
 	file_lookupclient_apiv1_berth_proto_msgTypes[111].OneofWrappers = []any{
 		(*ToMember_Welcome)(nil),
@@ -18988,15 +19128,16 @@ func file_lookupclient_apiv1_berth_proto_init() {
 	}
 	file_lookupclient_apiv1_berth_proto_msgTypes[131].OneofWrappers = []any{}
 	file_lookupclient_apiv1_berth_proto_msgTypes[141].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[167].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[189].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[142].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[168].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[190].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      15,
-			NumMessages:   206,
+			NumMessages:   207,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

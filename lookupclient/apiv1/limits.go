@@ -13,6 +13,10 @@ const RequestBytesMax = 4 << 20
 // many kinds and labels.
 const AnswerBytesMax = math.MaxInt32
 
+// RevocationBytesMax is the maximum size of the lists in one Revocations message. That is about
+// 29,000 certificates of berth certs. A longer message would delay the renewal of a member's lease.
+const RevocationBytesMax = 1 << 20
+
 // BatchMax is the maximum number of identities in one BatchLookup or BatchPlace request.
 const BatchMax = 1000
 

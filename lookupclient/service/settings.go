@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/placement"
@@ -120,10 +121,12 @@ func applyEnvironment(c *lookupclient.Config) (used []string) {
 // openTrust returns [Service.Trust] or its default, which is nil without TLS.
 func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) {
 	if s.Trust != nil || s.PeerListen == "" {
-		warnOfIgnoredCRL(s.Trust, client)
 		return s.Trust, nil
 	}
 	config := peertls.Config{TLS: client.TLS, CRLFile: client.CRLFile, Logger: client.Logger}
+	if usesTLS(client) { // also if the program has set the files
+		config.CRLFile = cmp.Or(config.CRLFile, os.Getenv("BERTH_TLS_CRL"))
+	}
 	if text := strings.TrimSpace(os.Getenv("BERTH_REQUIRE_ROLES")); text != "" {
 		required, err := strconv.ParseBool(text)
 		if err != nil {
@@ -145,34 +148,13 @@ func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) 
 		return nil, fmt.Errorf("%w: issue it with berth certs --role member, "+
 			"or set BERTH_GRANT to the servers' --grant, or set BERTH_REQUIRE_ROLES=false", err)
 	}
-	if err != nil { // the client has loaded the same files
+	if _, ok := errors.AsType[*mtls.FileError](err); ok { // the client has loaded all other files
+		return nil, fmt.Errorf("BERTH_TLS_CRL: %w; correct that variable, or unset it", err)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("BERTH_GRANT: %w", err)
 	}
-	return cmp.Or(trustWithEnvironmentCRL(config), trust), nil
-}
-
-// trustWithEnvironmentCRL adds $BERTH_TLS_CRL to TLS files that the program has set without a list.
-// It returns nil if there is nothing to add. The variable may be meant for a client of another cluster,
-// so a list that does not fit must not keep the service from starting.
-func trustWithEnvironmentCRL(config peertls.Config) *peertls.Trust {
-	file := os.Getenv("BERTH_TLS_CRL")
-	if file == "" || config.CRLFile != "" || config.TLS == (lookupclient.TLSFiles{}) {
-		return nil
-	}
-	config.CRLFile = file
-	trust, err := peertls.Open(config)
-	if err != nil {
-		config.Logger.Error("cannot use BERTH_TLS_CRL, so PeerListen admits revoked certificates", "error", err)
-	}
-	return trust
-}
-
-// warnOfIgnoredCRL logs if a revocation list is set, and the program's own Trust has none.
-func warnOfIgnoredCRL(trust *peertls.Trust, client lookupclient.Config) {
-	file := cmp.Or(client.CRLFile, os.Getenv("BERTH_TLS_CRL"))
-	if file != "" && trust.Status().Revoked == "none" {
-		client.Logger.Warn("Service.Trust admits revoked certificates; set its CRLFile", "crl", file)
-	}
+	return trust, nil
 }
 
 func usesTLS(c lookupclient.Config) bool { return c.TLS != lookupclient.TLSFiles{} }

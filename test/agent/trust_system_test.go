@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -71,7 +72,7 @@ func TestTrust_Callers(t *testing.T) {
 			}
 			flags := []string{"--require-roles=false"}
 			if strict {
-				flags = []string{"--grant=client=granted", "--tls-crl=certs/ca.crl"}
+				flags = []string{"--grant=client=granted"}
 			}
 			server := l.StartServers(1, slices.Concat(l.issue("s1", "--host=127.0.0.1"), flags)...)[0]
 			peer := l.Address()
@@ -79,7 +80,7 @@ func TestTrust_Callers(t *testing.T) {
 			for port, url := range map[string]string{"server": "https://" + server.Admin + "/v1/members", "agent": "https://" + peer + "/docs/a"} {
 				for name, want := range map[string]bool{
 					"certs/client": true, "certs/granted": true,
-					"certs/roleless": !strict, "certs/revoked": !strict,
+					"certs/roleless": !strict, "certs/revoked": false,
 					"foreign/client": false, "": false,
 				} {
 					if got := l.accepts(url, name); got != want {
@@ -98,11 +99,12 @@ func TestTrust_RevokedServer(t *testing.T) {
 	serverFlags := l.issue("s1", "--host=127.0.0.1")
 	memberFlags := l.issue("docs", "--role=member")
 	l.certs("revoke", "s1")
+	l.Must(os.Rename(l.Path("certs/ca.crl"), l.Path("own.crl")))
 	l.StartServers(1, serverFlags...)
 	_, err := l.Client.Members(t.Context(), lookupclient.MemberFilter{})
 	l.Must(err)
 
-	client, err := lookupclient.Open(lookupclient.Config{Servers: l.Servers, TLS: l.TLS, CRLFile: l.Path("certs/ca.crl")})
+	client, err := lookupclient.Open(lookupclient.Config{Servers: l.Servers, TLS: l.TLS, CRLFile: l.Path("own.crl")})
 	l.Must(err)
 	defer func() { _ = client.Close() }()
 	l.Await("the client's refusal", func() error {
@@ -115,7 +117,7 @@ func TestTrust_RevokedServer(t *testing.T) {
 		return wantEqual(err.Error()+" names the cause", strings.Contains(err.Error(), "revoked"), true)
 	})
 
-	l.NewAgent("a1", docService, append(memberFlags, docRoute, "--peer-listen", l.Address(), "--tls-crl=certs/ca.crl")...).Start().AwaitOutput("revoked")
+	l.NewAgent("a1", docService, append(memberFlags, docRoute, "--peer-listen", l.Address(), "--tls-crl=own.crl")...).Start().AwaitOutput("revoked")
 	members, err := l.Client.Members(t.Context(), lookupclient.MemberFilter{})
 	l.Must(errors.Join(err, wantEqual("members", len(members), 0)))
 }

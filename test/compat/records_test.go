@@ -61,7 +61,9 @@ func checkRevocation(t *testing.T, release, tree *version) {
 		for _, args := range [][]string{{"certs", "leaked", "--role=reader"}, {"certs", "valid", "--role=reader"}, {"certs", "revoke", "--refresh"}, {"certs", "revoke", "leaked"}} {
 			output(t, c.command(pair[0].berth(), args...))
 		}
-		c.serve(pair[0], c.servers[0], "--tls-crl=certs/ca.crl")
+		// Beside the CA file, all servers would read it.
+		must(t, os.Rename(c.path("certs/ca.crl"), c.path("s1.crl")))
+		c.serve(pair[0], c.servers[0], "--tls-crl=s1.crl")
 		c.serve(pair[1], c.servers[1])
 		c.serve(pair[1], c.servers[2])
 		c.awaitReady(c.servers...)

@@ -220,7 +220,7 @@ func ReportLoad(config *lookupclient.MemberConfig, requestsPerSecond *expvar.Flo
 
 // ServeTLS is in docs/security.md.
 func ServeTLS(files lookupclient.TLSFiles, listener net.Listener, identityOf httproute.IdentityFunc, serveCart httproute.HandlerFunc) error {
-	trust, err := peertls.Open(peertls.Config{TLS: files, CRLFile: "ca.crl"})
+	trust, err := peertls.Open(peertls.Config{TLS: files})
 	if err != nil {
 		return err
 	}

@@ -12,14 +12,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/peertls"
 )
 
-// trustInterval is how often an agent compares its roles and revocations with a server's.
-const trustInterval = time.Minute
+const (
+	// trustInterval is how often an agent compares its roles with a server's.
+	trustInterval = time.Minute
+	// revocationsInterval is how often an agent without a member fetches the servers' revocation lists.
+	revocationsInterval = 5 * time.Second
+)
 
 // OpenTrust loads the files that secure the connections between agents. It returns nil without TLS.
 func (c *Config) OpenTrust(log *slog.Logger) (*peertls.Trust, error) {
@@ -40,7 +44,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 var (
 	descUsable = desc("berth_agent_tls_files_usable", "0 if the TLS files cannot be loaded or the CRL is outdated, otherwise 1.")
 	descWeaker = desc("berth_agent_trust_weaker",
-		"1 if the agent's roles or revocations may admit a certificate that the servers reject, otherwise 0.")
+		"1 if the agent's roles may admit a certificate that the servers reject, otherwise 0.")
 	descTrust = desc("berth_agent_trust_info",
 		"1 for the CAs and revocations in force, summarized as by the servers. The labels are empty without TLS.", "ca", "crl")
 )
@@ -65,16 +69,27 @@ func (r *reporter) addTrustMetrics(trust *peertls.Trust) {
 	}))
 }
 
+// fetchRevocations applies the servers' revocation lists while no member stream delivers them. A
+// gateway never has one, but must refuse a revoked owner. An agent has none while its service is
+// down, but still forwards the requests of its peers. It returns when ctx is done.
+func (a *Agent) fetchRevocations(ctx context.Context, client *lookupclient.Client, trust *peertls.Trust) {
+	for running := true; running; running = ctxtime.Wait(ctx, revocationsInterval) {
+		if a.front.memberState().LeaseLeft <= 0 {
+			_ = trust.FetchRevocations(ctx, client) // the client logs why it cannot reach the cluster
+		}
+	}
+}
+
 // compareTrust reports in the log and in a metric if the agent may accept a certificate that the
 // servers reject. It returns when ctx is done.
-func (a *Agent) compareTrust(ctx context.Context, cluster apiv1.ClusterClient, trust *peertls.Trust) {
+func (a *Agent) compareTrust(ctx context.Context, cluster apiv1.ClusterClient) {
 	var reported []string
 	for running := true; running; running = ctxtime.Wait(ctx, trustInterval) {
 		server, err := cluster.ServerStatus(ctx, &apiv1.ServerStatusRequest{})
 		if err != nil {
 			continue // the member or the gateway reports that
 		}
-		weaker := a.config.weakerFlags(trust.Status().Revoked, server.Settings)
+		weaker := a.config.weakerFlags(server.Settings)
 		if len(weaker) > 0 && !slices.Equal(weaker, reported) {
 			a.report.log.Warn("this agent may accept certificates that the servers reject; give it their settings",
 				"flags", strings.Join(weaker, " "), "server", server.Name)
@@ -85,8 +100,8 @@ func (a *Agent) compareTrust(ctx context.Context, cluster apiv1.ClusterClient, t
 }
 
 // weakerFlags returns the flags that differ from a server's settings, unless the difference can only
-// make the agent stricter. revoked summarizes the agent's revocations.
-func (c *Config) weakerFlags(revoked string, server map[string]string) (flags []string) {
+// make the agent stricter.
+func (c *Config) weakerFlags(server map[string]string) (flags []string) {
 	if len(server) == 0 { // up to 0.4.0
 		return nil
 	}
@@ -97,9 +112,6 @@ func (c *Config) weakerFlags(revoked string, server map[string]string) (flags []
 	serverAdmitsAll := server["require-roles"] == "false" && server["grant"] == role.SummarizeGrants(nil)
 	if server["grant"] != role.SummarizeGrants(c.Grants) && !agentNeedsStatedRole && !serverAdmitsAll {
 		flags = append(flags, "--grant")
-	}
-	if mtls.MayLackRevocations(revoked, server["tls-crl"]) {
-		flags = append(flags, "--tls-crl")
 	}
 	return flags
 }

@@ -30,11 +30,10 @@ func TestTrustMetrics(t *testing.T) {
 			t.Fatal(err)
 		}
 		files, issueErr := ca.IssueProfile("a1", time.Hour, mtls.Profile{Role: role.Member})
-		_, revokeErr := ca.Revoke()
 		config := Config{TLS: files, CRLFile: filepath.Join(dir, mtls.AuthorityCRL)}
 		old, readErr := os.ReadFile(config.CRLFile)
 		trust, err := config.OpenTrust(nil)
-		if err := errors.Join(issueErr, revokeErr, readErr, err); err != nil {
+		if err := errors.Join(issueErr, readErr, err); err != nil {
 			t.Fatal(err)
 		}
 		r := newReporter(slog.New(slog.DiscardHandler))
@@ -56,28 +55,25 @@ func TestTrustMetrics(t *testing.T) {
 }
 
 func TestTrust_WeakerFlags(t *testing.T) {
-	const empty, one, other = "0 revoked, hash e3", "1 revoked, hash 01", "1 revoked, hash 02"
-	server := func(required, crl string, grants ...string) map[string]string {
-		return map[string]string{"require-roles": required, "tls-crl": crl, "grant": role.SummarizeGrants(grants)}
+	server := func(required string, grants ...string) map[string]string {
+		return map[string]string{"require-roles": required, "grant": role.SummarizeGrants(grants)}
 	}
 	granting := Config{Grants: []string{"client=a", "member=b"}}
 	for name, tt := range map[string]struct {
-		agent   Config
-		revoked string
-		server  map[string]string
-		want    string
+		agent  Config
+		server map[string]string
+		want   string
 	}{
-		"equal":               {granting, one, server("true", one, "member=b", "client=a"), ""},
-		"older server":        {Config{}, "none", nil, ""},
-		"no flags":            {Config{}, "none", server("true", empty), "--tls-crl"},
-		"optional roles":      {Config{RolesOptional: true}, "none", server("true", empty), "--require-roles --tls-crl"},
-		"other list":          {Config{}, other, server("false", one), "--tls-crl"},
-		"more grants":         {granting, one, server("true", one, "client=a"), "--grant"},
-		"lacks a demotion":    {Config{RolesOptional: true}, one, server("false", one, "reader=a"), "--grant"},
-		"stricter, no grants": {Config{}, one, server("true", empty, "admin=a"), ""},
-		"lax server":          {granting, one, server("false", "none"), ""},
+		"equal":               {granting, server("true", "member=b", "client=a"), ""},
+		"older server":        {Config{}, nil, ""},
+		"no flags":            {Config{}, server("true"), ""},
+		"optional roles":      {Config{RolesOptional: true}, server("true"), "--require-roles"},
+		"more grants":         {granting, server("true", "client=a"), "--grant"},
+		"lacks a demotion":    {Config{RolesOptional: true}, server("false", "reader=a"), "--grant"},
+		"stricter, no grants": {Config{}, server("true", "admin=a"), ""},
+		"lax server":          {granting, server("false"), ""},
 	} {
-		if got := strings.Join(tt.agent.weakerFlags(tt.revoked, tt.server), " "); got != tt.want {
+		if got := strings.Join(tt.agent.weakerFlags(tt.server), " "); got != tt.want {
 			t.Errorf("%s: got %q, want %q", name, got, tt.want)
 		}
 	}
@@ -102,7 +98,7 @@ func TestTrust_Comparison(t *testing.T) {
 		a := &Agent{config: Config{RolesOptional: true}, report: newReporter(slog.New(slog.NewTextHandler(&log, nil)))}
 		a.report.addTrustMetrics(nil)
 		server := scriptedServer{required: make(chan string)}
-		go a.compareTrust(t.Context(), server, nil)
+		go a.compareTrust(t.Context(), server)
 		for i, step := range []struct {
 			required, metric string
 			warnings         int

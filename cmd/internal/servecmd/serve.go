@@ -55,8 +55,8 @@ by --join, or the server would form a second cluster if it lost its disk.
 
 With --tls-cert, --tls-key and --tls-ca, all three ports use mutual TLS and accept certificates
 signed by a CA in --tls-ca. The Raft port accepts only server certificates. The HTTP port serves
-/livez and /readyz without a client certificate. The files are reloaded when they change. So is
---tls-crl: the server rejects the certificates in it, and closes their connections.
+/livez and /readyz without a client certificate. The files are reloaded when they change. So is ca.crl
+beside --tls-ca: the server rejects the certificates in it, and closes their connections.
 
 A certificate's role limits what it may do, and one without a role has no access: see berth certs
 --help. For certificates from another CA, --grant matches the common name, a DNS name or a URI, and *
@@ -145,7 +145,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 
 // addTrustFlags adds the flags that decide which certificates of the trusted CAs a port accepts.
 func addTrustFlags(f *pflag.FlagSet, crl *string, requireRoles requireRolesValue, grants *[]string) {
-	f.StringVar(crl, "tls-crl", "", "file with certificate revocation lists; see berth certs revoke")
+	f.StringVar(crl, "tls-crl", "", "file with certificate revocation lists; see berth certs revoke (default: ca.crl beside --tls-ca, if it exists)")
 	f.VarPF(requireRoles, "require-roles", "", "refuse certificates that have no role; if false, they have full access").NoOptDefVal = "true"
 	f.StringSliceVar(grants, "grant", nil, "ROLE=PATTERN: give a role to matching certificates that state none; repeatable")
 }

@@ -47,7 +47,6 @@ data:
   BERTH_TLS_CERT: /tls/tls.crt
   BERTH_TLS_KEY: /tls/tls.key
   BERTH_TLS_CA: /trust/ca.crt
-  BERTH_TLS_CRL: /trust/ca.crl
 ---
 apiVersion: v1
 kind: Service

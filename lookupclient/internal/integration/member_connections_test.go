@@ -539,8 +539,6 @@ func (w *tlsWorld) issue(name string, valid time.Duration, hosts ...string) mtls
 // A kept connection is no way around a revocation or an expiry, on either side.
 func TestConnections_EndWithCertificate(t *testing.T) {
 	withTLS(t, func(t *testing.T, w *tlsWorld) {
-		_, err := w.ca.Revoke() // creates the list
-		w.check(err)
 		m := &countedMember{name: "m"}
 		f := &countedFleet{world: w.world, members: []*countedMember{m}}
 		m.Member = w.memberOf(w.clientWith("m", func(c *lookupclient.Config) {

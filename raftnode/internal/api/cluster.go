@@ -278,9 +278,11 @@ func transferError(leader string, err error) error {
 	return apimsg.Invalid("cannot transfer leadership from %s: %v", leader, err)
 }
 
-// Discover returns the addresses of the servers, as far as this server knows them.
-func (s *clusterService) Discover(context.Context, *apiv1.DiscoverRequest) (*apiv1.DiscoverResponse, error) {
-	resp := &apiv1.DiscoverResponse{}
+// Discover returns the addresses of the servers, as far as this server knows them, and on request its
+// revocation lists.
+func (s *clusterService) Discover(_ context.Context, req *apiv1.DiscoverRequest) (*apiv1.DiscoverResponse, error) {
+	lists, digest := s.Backend.CRLs()
+	resp := &apiv1.DiscoverResponse{Revocations: apimsg.Revocations(lists, digest, req.RevocationsDigest)}
 	if g := s.Backend.Group(); g != nil {
 		resp.Servers = apimsg.Servers(g.Servers(), g.View())
 	}

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -273,28 +272,6 @@ func TestEnvironment(t *testing.T) {
 		want(t, get(trustOf(t, own).Transport(), "https://"+s.PeerListen+"/carts/1/refund"), "200 first refunds")
 		cancel()
 		lab.Must(<-result)
-	})
-	t.Run("the revocation list also applies to files that the program sets", func(t *testing.T) {
-		retired := issue("retired", mtls.Profile{Role: role.Member})
-		ca, _, err := mtls.OpenAuthority(filepath.Dir(retired.CA))
-		lab.Must(err)
-		certificate, _, err := ca.Issued("retired")
-		lab.Must(err)
-		_, err = ca.Revoke(certificate.SerialNumber)
-		lab.Must(err)
-		for file, wantAdmitted := range map[string]bool{mtls.AuthorityCRL: false, "of-another-cluster": true} {
-			t.Setenv("BERTH_TLS_CRL", filepath.Join(filepath.Dir(retired.CA), file))
-			s := newShop("first")
-			s.Client = lookupclient.Config{Servers: lab.Servers, TLS: member}
-			ctx, cancel := context.WithCancel(t.Context())
-			result := run(ctx, t, s)
-			awaitReadiness(t, s, "200")
-			if got := get(trustOf(t, retired).Transport(), "https://"+s.PeerListen+"/carts/1/refund"); strings.HasPrefix(got, "200") != wantAdmitted {
-				t.Errorf("%s: got %q, want admitted %v", file, got, wantAdmitted)
-			}
-			cancel()
-			lab.Must(<-result)
-		}
 	})
 	for variable, value := range map[string]string{
 		"BERTH_TLS_CERT": t.TempDir() + "/missing", "BERTH_TLS_CRL": member.Key, "BERTH_REQUIRE_ROLES": "yes", "BERTH_GRANT": "client",

@@ -31,6 +31,9 @@ type Backend interface {
 	// may be served, and the time at which that lease was checked. The lease is nil if there is no
 	// valid one. Leased does not block.
 	Leased() (v *snapshot.View, l *raftgroup.ReadLease, now lease.Instant)
+	// CRLs returns the certificate revocation lists that the server applies, in DER, and a digest of
+	// them. It does not block.
+	CRLs() (lists [][]byte, digest string)
 	// Monitor returns the server's record of failures and backups.
 	Monitor() *diagnosis.Monitor
 	// Logger returns the server's log.

@@ -16,7 +16,8 @@ const (
 	revocationsTimeout = 3 * time.Second
 )
 
-// Revocations returns this server's certificate revocation lists, unless the caller has them.
+// Revocations returns the certificate revocation lists that this server applies, unless the caller
+// has them.
 func (s *Service) Revocations(_ context.Context, req *peerv1.RevocationsRequest) (*peerv1.RevocationsResponse, error) {
 	lists, digest := s.Keys.CRLs()
 	if digest == req.Digest {

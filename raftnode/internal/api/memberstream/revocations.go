@@ -1,0 +1,27 @@
+package memberstream
+
+import (
+	"sync"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/api/apimsg"
+	"github.com/berth/berth/raftnode/internal/api/serving"
+)
+
+// sentRevocations holds the digest of the revocation lists that a member has.
+type sentRevocations struct {
+	mu     sync.Mutex
+	digest *string // nil if the member wants no lists
+}
+
+// update returns the server's lists if the member lacks them, and otherwise nil.
+func (r *sentRevocations) update(b serving.Backend) *apiv1.Revocations {
+	lists, digest := b.CRLs()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	m := apimsg.Revocations(lists, digest, r.digest)
+	if m != nil {
+		r.digest = &m.Digest
+	}
+	return m
+}
