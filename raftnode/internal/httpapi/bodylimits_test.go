@@ -62,7 +62,7 @@ func TestHTTP_WatchOutlivesBodyTimeout(t *testing.T) {
 		c.Leader(nil)
 		for _, rest := range []string{"\r\n", "Content-Length: 2\r\n\r\n{}"} {
 			conn := nodetest.DialHTTP(t, c, "client")
-			_, _ = io.WriteString(conn, "GET /v1/placements:watch HTTP/1.1\r\nHost: x\r\n"+rest)
+			_, _ = io.WriteString(conn, "GET /v1/placements:watch HTTP/1.1\r\nHost: localhost\r\n"+rest)
 			lines := bufio.NewScanner(conn)
 			for start := time.Now(); time.Since(start) < 45*time.Second; {
 				if !lines.Scan() || strings.Contains(lines.Text(), "error") {

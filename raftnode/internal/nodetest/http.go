@@ -186,7 +186,7 @@ func DialHTTP(t *testing.T, c *raftnodetest.Cluster, host string) net.Conn {
 // SendPartialRequest sends a request's header and the start of its body, and nothing more.
 func SendPartialRequest(t *testing.T, conn net.Conn, path, framing, start string) {
 	t.Helper()
-	if _, err := fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: x\r\n%s\r\n\r\n%s", path, framing, start); err != nil {
+	if _, err := fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: localhost\r\n%s\r\n\r\n%s", path, framing, start); err != nil {
 		t.Fatal(err)
 	}
 }
