@@ -10,7 +10,7 @@ bench-agent: ## Benchmarks: compare berth agent with its last release, Go's reve
 	$(GO) test -tags system -run '^$$' -bench Agent_Requests -benchtime 9x ./test/agent
 	$(GO) test -tags system -run '^$$' -bench Agent_IdleSockets -benchtime 1x ./test/agent
 
-bench-app: databases ## Benchmarks: compare an application on berth with stateless services and 0.7.0, also through deployments and overload: about 50 minutes, root, Linux
+bench-app: databases ## Benchmarks: compare an application on berth with stateless services and the last release, also through deployments and overload: about 50 minutes, root, Linux
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench App -benchtime 9x -timeout 1h ./bench
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'Events|Rollout' -benchtime 1x -timeout 1h ./bench
 

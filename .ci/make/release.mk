@@ -1,6 +1,6 @@
 # Release files, and the checks before a release.
 
-.PHONY: compattools dist test-deploy compat modules verify-full
+.PHONY: compattools dist test-deploy compat freeze modules verify-full
 
 dist: ## Releases: build archives, Debian packages, an image and the Helm chart of the last commit in dist/; TARGETS=linux/amd64 builds fewer
 	$(GO) -C deploy/tools run ./dist -repository "$(CURDIR)" -out "$(CURDIR)/dist" -targets "$(TARGETS)"
@@ -15,12 +15,15 @@ test-deploy: $(STATE)/node_modules/.package-lock.json ## Tests: test the install
 $(CACHE)/vm/disk.img: deploy/tools/deploytest/testdata/vm/build
 	$< $(@D)
 
-# The checks mostly wait, so many run at the same time. A first run also builds every release, hence the timeout.
-compat: compattools ## Releases: check that the tree is compatible with every release: see test/compat/doc.go
-	$(GO) -C test/compat test -count=1 -timeout 2h -parallel 10 .
+# The checks mostly wait, so many run at the same time. A first run also builds the last release, hence the timeout.
+compat: compattools ## Releases: check that the tree is compatible with the last release: see test/compat/doc.go
+	$(GO) -C test/compat test -count=1 -timeout 1h -parallel 10 .
+
+freeze: compattools ## Releases: let the last release write its stored data to test/stored/testdata
+	$(GO) -C test/compat test -count=1 -timeout 1h -run TestFreeze . -freeze
 
 compattools: $(addsuffix /node_modules/.package-lock.json,.ci/js $(RELEASED))
-	@$(INSTALL) helm databases python state
+	@$(INSTALL) databases python state
 
 modules: ## Releases: make the nested modules that users import require the last commit of berth
 	@$(SCRIPTS)/modules

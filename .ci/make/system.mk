@@ -106,5 +106,5 @@ test-system $(WAITING_SUITES) $(BUSY_SUITES): $(CACHE)/noskips
 $(CACHE)/noskips: .ci/tools/noskips/main.go
 	$(GO) -C .ci/tools build -o ../cache/noskips ./noskips
 
-database-faults: databases ## Tests: compare sqlstate with 0.6.0 and 0.7.0 in each fault of a database; RUN=fault/pool selects rows: about five minutes, Linux
+database-faults: databases ## Tests: compare sqlstate with the last release in each fault of a database; RUN=fault/pool selects rows: about five minutes, Linux
 	$(GO) -C $(DRIVERS) test -count=1 -timeout 20m -v -run '^TestFaults$$' . -rows '$(RUN)'

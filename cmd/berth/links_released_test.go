@@ -7,27 +7,24 @@ import (
 	"testing"
 )
 
-// TestReleasedLinks checks the pages and anchors that each release names in its messages, help
+// TestReleasedLinks checks the pages and anchors that the last release names in its messages, help
 // texts, alerts, units and chart. Users of that release look them up in today's manual.
 func TestReleasedLinks(t *testing.T) {
 	releases, err := os.ReadFile("../../test/compat/releases.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	repo := os.DirFS("../..")
-	checked := 0
-	for line := range strings.Lines(string(releases)) {
-		version, commit, _ := strings.Cut(strings.TrimSpace(line), " ")
-		for link, source := range releasedLinks(t, commit) {
-			checked++
-			file, anchor, _ := strings.Cut(link, "#")
-			if problem := linkProblem(t, repo, file, anchor); problem != "" {
-				t.Errorf("%s of %s: %s: %s", source, version, link, problem)
-			}
-		}
+	words := strings.Fields(string(releases))
+	version, commit := words[len(words)-2], words[len(words)-1]
+	links := releasedLinks(t, commit)
+	if len(links) == 0 {
+		t.Errorf("found no links in %s", version)
 	}
-	if checked == 0 {
-		t.Error("found no links in the releases")
+	for link, source := range links {
+		file, anchor, _ := strings.Cut(link, "#")
+		if problem := linkProblem(t, os.DirFS("../.."), file, anchor); problem != "" {
+			t.Errorf("%s of %s: %s: %s", source, version, link, problem)
+		}
 	}
 }
 

@@ -19,6 +19,14 @@ const agentRoutes = `route:
   - doc=/api X-Doc:{key}
 `
 
+const agentSettings = `hooks: /berth
+pass: [/static]
+label: {zone: a}
+alarms: true
+max-hooks: 2
+access-log: true
+`
+
 // agentTargets are requested through each agent. The request also has a header with a key.
 var agentTargets = []string{"/docs/a%20b/edit?x=1", "/acme/files/1", "/ws?room=1", "/api/items", "/static/a", "/ws", "/other", "/berth/activate"}
 
@@ -41,11 +49,7 @@ func checkAgent(t *testing.T, release, tree *version) {
 	c.servers = c.servers[:1]
 	c.serveAll(release, "--member-ttl=10m", "--activation-timeout=1m")
 	must(t, os.WriteFile(c.path("gateway.yaml"), []byte(agentRoutes), 0o600))
-	settings, hasAlarms := "hooks: /berth\npass: [/static]\nlabel: {zone: a}\n", release.atLeast("0.4.0")
-	if hasAlarms {
-		settings += "alarms: true\nmax-hooks: 2\naccess-log: true\n"
-	}
-	must(t, os.WriteFile(c.path("agent.yaml"), []byte(agentRoutes+settings), 0o600))
+	must(t, os.WriteFile(c.path("agent.yaml"), []byte(agentRoutes+agentSettings), 0o600))
 	before, after := c.startAgent(release, "before"), c.startAgent(tree, "after")
 	entrances := []*agent{before, after, c.startAgent(release, ""), c.startAgent(tree, "")}
 
@@ -67,14 +71,14 @@ func checkAgent(t *testing.T, release, tree *version) {
 		}
 		expectOwner(owner)
 		eventually(t, "the alarm hook", func() error {
-			if _, got := c.post(owner, "/static/a"); hasAlarms && !strings.Contains(string(got.Hooks), `"alarm"`) {
+			if _, got := c.post(owner, "/static/a"); !strings.Contains(string(got.Hooks), `"alarm"`) {
 				return fmt.Errorf("got only %s", got.Hooks)
 			}
 			return nil
 		})
 		observed[owner] = c.observeAgent(owner, entrances)
 	}
-	expect(t, "requests, hooks and metrics", observed[before], observed[after], 25)
+	expect(t, "agent", "requests, hooks and metrics", observed[before], observed[after], 25)
 
 	entrances = slices.Delete(entrances, 1, 2)
 	if status := after.stop(syscall.SIGTERM); status != 0 {

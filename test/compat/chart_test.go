@@ -21,7 +21,7 @@ func checkChart(t *testing.T, release, tree *version) {
 	const dir = "deploy/helm/berth"
 	before, after := os.DirFS(filepath.Join(release.src, dir)), os.DirFS(filepath.Join(tree.src, dir))
 	settings := chartSettings(t, before)
-	expect(t, "chart values", chartFacts(t, before, settings), chartFacts(t, after, settings), 100)
+	expect(t, "chart", "chart values", chartFacts(t, before, settings), chartFacts(t, after, settings), 100)
 }
 
 // chartSetting is a value at a path such as tls.secretName.

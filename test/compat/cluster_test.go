@@ -131,10 +131,12 @@ type cluster struct {
 	t       *testing.T
 	dir     string
 	servers []*server
-	tls     []string // flags for servers and clients
 	env     []string // further variables for all processes
 	scheme  string
 	http    *http.Client
+
+	serverTLS, clientTLS []string // flags
+	runsTree             bool     // in checkOutput: its clients or servers are the tree's
 }
 
 func newCluster(t *testing.T) *cluster {
@@ -149,17 +151,24 @@ func (c *cluster) newServer(name string) *server {
 	return &server{name: name, grpc: freeAddress(c.t), raft: freeAddress(c.t), http: freeAddress(c.t)}
 }
 
-// useTLS issues one certificate for all servers and clients.
+// useTLS issues a certificate for each of the roles server, admin and member, with the role's name.
+// Commands use that of the admin, and testdata/client that of the member.
 func (c *cluster) useTLS(v *version) {
-	output(c.t, c.command(v.berth(), "certs", "all", "--host", "127.0.0.1"))
-	crt, key, ca := c.path("certs/all.crt"), c.path("certs/all.key"), c.path("certs/ca.crt")
-	config := &tls.Config{RootCAs: x509.NewCertPool(), GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		pair, err := tls.LoadX509KeyPair(crt, key) // it may have been renewed
-		return &pair, err
-	}}
-	config.RootCAs.AppendCertsFromPEM(read(c.t, ca))
+	issue := func(role string, args ...string) (flags []string) {
+		output(c.t, c.command(v.berth(), append([]string{"certs", role, "--role", role}, args...)...))
+		files := c.path("certs/" + role)
+		return []string{"--tls-cert=" + files + ".crt", "--tls-key=" + files + ".key", "--tls-ca=" + c.path("certs/ca.crt")}
+	}
+	c.serverTLS = issue("server", "--host", "127.0.0.1")
+	c.clientTLS = issue("admin")
+	issue("member")
+	c.env = append(c.env, "CERTIFICATE=member")
+
+	admin, err := tls.LoadX509KeyPair(c.path("certs/admin.crt"), c.path("certs/admin.key"))
+	must(c.t, err)
+	config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{admin}}
+	config.RootCAs.AppendCertsFromPEM(read(c.t, c.path("certs/ca.crt")))
 	c.http.Transport, c.scheme = &http.Transport{TLSClientConfig: config}, "https://"
-	c.tls = []string{"--tls-cert=" + crt, "--tls-key=" + key, "--tls-ca=" + ca}
 }
 
 func (c *cluster) path(name string) string { return filepath.Join(c.dir, name) }
@@ -184,7 +193,7 @@ func (c *cluster) addresses() string {
 
 // clientFlags are the flags that point a command at this cluster.
 func (c *cluster) clientFlags() []string {
-	return append([]string{"--server=" + c.addresses(), "--timeout=1m"}, c.tls...)
+	return append([]string{"--server=" + c.addresses(), "--timeout=1m"}, c.clientTLS...)
 }
 
 // call runs a client command that must succeed, and returns its JSON output.
@@ -210,7 +219,7 @@ func (c *cluster) launch(v *version, s *server, flags ...string) {
 		"serve", "-o", "json", "--until-eof", "3", "--name", s.name, "--data-dir", s.name,
 		"--grpc-addr", s.grpc, "--raft-addr", s.raft, "--http-addr", s.http,
 		"--join", strings.Join(join, ","), "--expect", fmt.Sprint(len(join)),
-	}, c.tls, flags)...))
+	}, c.serverTLS, flags)...))
 }
 
 func (c *cluster) serveAll(v *version, flags ...string) (docs []byte) {

@@ -6,6 +6,7 @@ import (
 	"go/token"
 	"go/types"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -29,28 +30,24 @@ func testEdits(t *testing.T, sample string, edits []edit, report func(before, af
 
 func compareBy(observe func(sample string) facts) func(before, after string) string {
 	return func(before, after string) string {
-		if err := compare(observe(before), observe(after), 1); err != nil {
-			return err.Error()
-		}
-		return ""
-	}
-}
-
-func TestCompareTooFew(t *testing.T) {
-	if f := (facts{"a": true}); compare(f, f, 2) == nil {
-		t.Error("one fact passed where two are required")
+		return strings.Join(observe(before).lostIn(observe(after)), "\n")
 	}
 }
 
 func TestAPIBreaks(t *testing.T) {
+	paths := []string{"internal/inner", "snapshot", "placement", "lookupclient", "raftnode"}
 	const sample = `package inner; type Shown struct{ A int }; type Hidden struct{ B int }
-		--- package public; import "x/internal/inner"
-		type Config struct{ Files []*inner.Shown; h inner.Hidden }; func Open(Config) {}`
+		--- package snapshot; type View struct{ V int }
+		--- package placement; type Phase int; const Settled Phase = 1; type Verdict struct{ D int }; func Choose() {}
+		--- package lookupclient; import ("M/internal/inner"; "M/placement")
+		type Config struct{ Files []*inner.Shown; h inner.Hidden; P placement.Phase }; func Dial(Config) {}
+		--- package raftnode; import "M/snapshot"
+		type Node struct{ N int; S snapshot.View }; func Open() *Node { return nil }; func ReadLog() {}`
 	load := func(source string) map[string]*types.Package {
 		packages := packageSet{}
-		for i, path := range []string{"x/internal/inner", "x/public"} {
-			files := token.NewFileSet()
-			file, err := parser.ParseFile(files, path, strings.Split(source, "---")[i], 0)
+		for i, text := range strings.Split(strings.ReplaceAll(source, "M/", module+"/"), "---") {
+			path, files := module+"/"+paths[i], token.NewFileSet()
+			file, err := parser.ParseFile(files, path, text, 0)
 			must(t, err)
 			packages[path], err = (&types.Config{Importer: packages}).Check(path, files, []*ast.File{file}, nil)
 			must(t, err)
@@ -58,13 +55,20 @@ func TestAPIBreaks(t *testing.T) {
 		return packages
 	}
 	testEdits(t, sample, []edit{
-		{"func Open", "func More() {}; func Open", ""},
+		{"func Dial", "func More() {}; func Dial", ""},
 		{"B int", "C int", ""},
-		{"func Open", "func Dial", "Open: removed"},
-		{"Open(Config)", "Open(*Config)", "Open: changed"},
-		{"A int", "C int", "Shown.A: removed"},
+		{"V int", "C int", ""},
+		{"D int", "C int", ""},
+		{"Choose", "Pick", ""},
+		{"ReadLog", "Scan", ""},
+		{"func Dial", "func Connect", "lookupclient: Dial: removed"},
+		{"Dial(Config)", "Dial(*Config)", "lookupclient: Dial: changed"},
+		{"A int", "C int", "internal/inner: Shown.A: removed"},
+		{"Settled", "Done", "placement: Settled: removed"},
+		{"Open()", "Open(int)", "raftnode: Open: changed"},
+		{"N int", "C int", "raftnode: Node.N: removed"},
 	}, func(before, after string) string { return strings.Join(apiBreaks(load(before), load(after)), "\n") })
-	if got := apiBreaks(load(sample), nil); len(got) != 1 || got[0] != "x/public: package removed" {
+	if got := apiBreaks(load(sample), nil); !slices.Contains(got, "lookupclient: package removed") {
 		t.Errorf("all packages removed: got %q", got)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -19,79 +18,21 @@ import (
 
 const savedFile = "saved.berth"
 
-// checkData has the release write a snapshot file and three data directories, and opens them with
-// the tree: first offline, where the digests must be equal, and then as running servers.
-func checkData(t *testing.T, release, tree *version) {
-	c := newCluster(t)
-	if release.atLeast("0.2.0") { // only authenticated callers are recorded as owners
-		c.useTLS(release)
-		c.env = []string{"CERTIFICATE=all"}
-	}
-	served, last := writeData(c, release)
-
-	offline := func(v *version) facts {
-		f := facts{}
-		for _, s := range c.servers {
-			state := output(t, c.command(v.berth(), "snapshot", "save", s.name+v.name, "-o", "json",
-				"--data-dir", copyDir(t, c.path(s.name))))
-			addValues(t, f, s.name, state)
-		}
-		addValues(t, f, savedFile, output(t, c.command(v.berth(), "snapshot", "inspect", savedFile, "-o", "json")))
-		return f
-	}
-	expect(t, "stored state", offline(release), offline(tree), 200)
-
-	// The members are gone. A long lease keeps their placements until the queries have finished.
-	c.serveAll(tree, "--member-ttl=1h", "--activation-timeout=1h")
-	expect(t, "state served from the data directories", served, query(c, tree, release), 100)
-	c.call(tree, "lookup", last)
-	c.checkDigests("after the restart")
-
-	restored := func(v *version) facts {
-		r := newCluster(t)
-		r.servers = r.servers[:1]
-		output(t, r.command(v.berth(), "snapshot", "restore", c.path(savedFile), "--name=s1", "--data-dir=s1"))
-		r.serveAll(v)
-		f := facts{}
-		for _, line := range settingQueries(release) {
-			addValues(t, f, line, r.call(v, strings.Fields(line)...))
-		}
-		return withoutKeptOwners(f)
-	}
-	expect(t, "state restored from the file", restored(release), restored(tree), 15)
-}
-
-// keptPlacement matches a fact about the placement of a kept identity. Its group names the identity.
-var keptPlacement = regexp.MustCompile(`^(list --kept \S+ [^\s:]+).*: \.kept\[\]\.placement\..*`)
-
-// withoutKeptOwners reduces such facts to the identity. A restored cluster expires the file's members
-// after one lease, which may be before a query. A longer lease would delay its start instead.
-func withoutKeptOwners(f facts) facts {
-	reduced := facts{}
-	for fact := range f {
-		if !strings.Contains(fact, ".kept[].waitsFor") {
-			reduced.add("%s", keptPlacement.ReplaceAllString(fact, "$1: is kept"))
-		}
-	}
-	return reduced
-}
-
 // writeData leaves savedFile and the data directories of servers that were killed. The file, each
 // directory's snapshot, and the log after that snapshot each hold every kind of record, and each
-// journal holds entries that the log file lacks. It returns what the servers served, and the
-// identity that they placed just before the kill.
-func writeData(c *cluster, v *version) (served facts, last string) {
-	t, w := c.t, &dataWriter{cluster: c, v: v}
+// journal holds entries that the log file lacks. It returns what the servers served before the kill.
+func writeData(c *cluster, v *version, older schemas) (served []view) {
+	t, w := c.t, &dataWriter{cluster: c, v: v, older: older}
 	w.crash([]string{"--member-ttl=8s", "--read-lease=8s", "--snapshot-entries=1"}, func(kind string) {
 		// A new leader keeps tombstones until the read leases of the previous one have expired.
 		c.call(v, "place", kind+"/tombstone")
-		c.call(v, "server", "transfer")
+		w.retry("server", "transfer")
 		remove := append([]string{"remove", kind + "/tombstone", "--wait=2s"}, c.clientFlags()...)
 		_ = c.command(v.berth(), remove...).Run() // times out; servers take a snapshot every second
 		c.call(v, "snapshot", "save", savedFile, "--force")
 	}, func(dir string) error {
-		return errors.Join(inspect(c, v, "snapshot", savedFile).complete(0),
-			inspect(c, v, "snapshot", newestSnapshot(t, dir)).complete(0))
+		return errors.Join(w.inspect("snapshot", savedFile).complete(0),
+			w.inspect("snapshot", newestSnapshot(t, dir)).complete(0))
 	})
 
 	// No more snapshots are taken. Ten seconds after its election, the leader has proposed
@@ -105,27 +46,27 @@ func writeData(c *cluster, v *version) (served facts, last string) {
 			}
 			return nil
 		})
-		served = query(c, v, v)
+		served = c.views(v, "kind list", "lock list", "list --all --prefix kept")
 		// Entries move from the journal to the log file after half a second. HTTP is quick enough.
 		for i := range 5 {
-			last = fmt.Sprintf("%s/last-%d", kind, i)
+			last := fmt.Sprintf("%s/last-%d", kind, i)
 			eventually(t, "place "+last, func() error {
 				_, err := c.request(c.servers[0], http.MethodPost, "/v1/placements/"+last+":place")
 				return err
 			})
 		}
 	}, func(dir string) error {
-		log := inspect(c, v, "log", dir)
+		log := w.inspect("log", dir)
 		// A cluster proposes this once, before the snapshot. The tree replays it in checkUpgrade.
 		delete(log.Newest, "SetFeatureLevel")
-		if err := log.complete(inspect(c, v, "snapshot", newestSnapshot(t, dir)).Index); err != nil {
+		if err := log.complete(w.inspect("snapshot", newestSnapshot(t, dir)).Index); err != nil {
 			return err
 		}
 		wait = 0
 		bare := copyDir(t, dir)
 		journal := filepath.Join(bare, "log.journal")
 		must(t, os.WriteFile(journal, make([]byte, len(read(t, journal))), 0o600))
-		if inspect(c, v, "log", bare).Index >= log.Index {
+		if w.inspect("log", bare).Index >= log.Index {
 			return fmt.Errorf("%s: the journal holds no entry of its own", dir)
 		}
 		return nil
@@ -133,12 +74,13 @@ func writeData(c *cluster, v *version) (served facts, last string) {
 	for _, p := range w.members {
 		p.stop(syscall.SIGKILL)
 	}
-	return served, last
+	return served
 }
 
 type dataWriter struct {
 	*cluster
 	v       *version
+	older   schemas // of the previous release
 	round   int
 	ready   time.Time // when the servers last became ready
 	members []*process
@@ -159,7 +101,7 @@ func (w *dataWriter) crash(flags []string, prepare func(kind string), verify fun
 		extra := w.newServer("removed" + round)
 		w.serve(w.v, extra, flags...)
 		w.awaitReady(extra)
-		w.removeServer(extra)
+		w.retry("server", "remove", extra.name)
 		extra.stop(syscall.SIGKILL)
 		p.next()
 		prepare("cart" + round)
@@ -180,10 +122,10 @@ func (w *dataWriter) crash(flags []string, prepare func(kind string), verify fun
 	}
 }
 
-// removeServer retries while the leader refuses, as it does if a voter responds slowly.
-func (w *dataWriter) removeServer(s *server) {
-	eventually(w.t, "remove "+s.name, func() error {
-		b, err := w.command(w.v.berth(), append([]string{"server", "remove", s.name}, w.clientFlags()...)...).CombinedOutput()
+// retry repeats a command while the leader refuses it, as it does if a voter responds slowly.
+func (w *dataWriter) retry(args ...string) {
+	eventually(w.t, strings.Join(args, " "), func() error {
+		b, err := w.command(w.v.berth(), append(args, w.clientFlags()...)...).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, b)
 		}
@@ -198,15 +140,15 @@ type records struct {
 	Newest map[string]uint64
 }
 
+// schemas has the records of an empty "log" and "snapshot".
+type schemas map[string]records
+
 // inspect returns the kinds of record in a log or a snapshot. A kind is a message, or a field that
 // the release has added to an older message.
-func inspect(c *cluster, v *version, format, path string) records {
+func (w *dataWriter) inspect(format, path string) records {
 	r := records{path: path}
-	must(c.t, json.Unmarshal(output(c.t, c.command(v.client(), format, path)), &r))
-	var older records
-	if v.previous != nil {
-		must(c.t, json.Unmarshal(output(c.t, c.command(v.previous.client(), "schema", format)), &older))
-	}
+	must(w.t, json.Unmarshal(output(w.t, w.command(w.v.client(), format, path)), &r))
+	older := w.older[format]
 	maps.DeleteFunc(r.Newest, func(kind string, _ uint64) bool {
 		message, _, isField := strings.Cut(kind, ".")
 		_, hadMessage := older.Newest[message]
@@ -253,47 +195,4 @@ func copyDir(t *testing.T, dir string) string {
 	to := t.TempDir()
 	must(t, os.CopyFS(to, os.DirFS(dir)))
 	return to
-}
-
-// settingQueries returns the command lines that show what of a release's data survives a restore.
-func settingQueries(release *version) []string {
-	lines := []string{"kind list", "block list"}
-	if release.atLeast("0.2.0") {
-		lines = append(lines, "list --kept", "rebalancer status")
-	}
-	if release.atLeast("0.4.0") {
-		lines = append(lines, "alarm list")
-	}
-	return lines
-}
-
-// query returns the values that a running cluster of version v serves about what a release stored.
-func query(c *cluster, v, release *version) facts {
-	f := facts{}
-	for _, line := range append(settingQueries(release), "lock list", "list --all --prefix kept") {
-		addValues(c.t, f, line, c.call(v, strings.Fields(line)...))
-	}
-	return f
-}
-
-// notState matches fields that describe a response, a file's encoding or a running timer.
-var notState = regexp.MustCompile(`^\.(read|hold|file|size|sha256|format)\b|\.(left|since)$`)
-
-// addValues adds the values of a JSON document as facts. A fact about an element of a list
-// includes the element's name or key.
-func addValues(t *testing.T, f facts, what string, doc []byte) {
-	must(t, walkJSON(doc, func(path string, value any) {
-		object, _ := value.(map[string]any)
-		id := ""
-		for _, key := range []string{"kind", "key", "name", "member", "token"} {
-			if s, ok := object[key].(string); ok {
-				id += " " + s
-			}
-		}
-		for key, field := range object {
-			if isScalar(field) && !notState.MatchString(path+"."+key) {
-				f.add("%s%s: %s.%s = %v", what, id, path, key, field)
-			}
-		}
-	}))
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -16,33 +15,20 @@ type facts map[string]bool
 
 func (f facts) add(format string, args ...any) { f[fmt.Sprintf(format, args...)] = true }
 
-func (f facts) addIf(holds bool, fact string) {
-	if holds {
-		f[fact] = true
-	}
+// lostIn returns the facts of f that other lacks, in order.
+func (f facts) lostIn(other facts) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(fact string) bool { return other[fact] })
 }
 
-// compare returns an error if got lacks a fact of want. It also does so if want has fewer than
-// atLeast facts, because then the observation itself is broken.
-func compare(want, got facts, atLeast int) error {
-	if len(want) < atLeast {
-		return fmt.Errorf("observed only %d facts of the release, want at least %d", len(want), atLeast)
-	}
-	lost := slices.DeleteFunc(slices.Sorted(maps.Keys(want)), func(f string) bool { return got[f] })
-	if len(lost) > 0 {
-		return fmt.Errorf("%d of %d facts are no longer true:\n%s",
-			len(lost), len(want), strings.Join(lost, "\n"))
-	}
-	return nil
-}
-
-func expect(t *testing.T, what string, want, got facts, atLeast int) {
+// expect fails a check if the tree lacks a fact of the release, unless that is an intended break. It
+// also fails if the release has fewer than factsMin facts, because then the observation is broken.
+func expect(t *testing.T, check, what string, release, tree facts, factsMin int) {
 	t.Helper()
-	if err := compare(want, got, atLeast); err != nil {
-		t.Errorf("%s: %v", what, err)
-	} else {
-		t.Logf("%s: %d facts hold", what, len(want))
+	if len(release) < factsMin {
+		t.Errorf("%s: observed only %d facts of the release, want at least %d", what, len(release), factsMin)
 	}
+	t.Logf("%s: compared %d facts", what, len(release))
+	reportDifferences(t, check, what, release.lostIn(tree))
 }
 
 // walkJSON visits every value of a sequence of JSON documents. A path looks like ".servers[].name".

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 )
 
@@ -17,7 +18,7 @@ func checkFiles(t *testing.T, release, tree *version) {
 	run := func(v *version, args ...string) []byte {
 		return output(t, c.command(v.berth(), append(args, "-o", "json")...))
 	}
-	run(release, append([]string{"context", "set", "prod", "--server", c.addresses()}, c.tls...)...)
+	run(release, append([]string{"context", "set", "prod", "--server", c.addresses()}, c.clientTLS...)...)
 	run(release, "context", "use", "prod")
 	run(tree, "context", "set", "other", "--server", freeAddress(t))
 
@@ -44,5 +45,27 @@ func checkFiles(t *testing.T, release, tree *version) {
 		addValues(t, f, "blocks", blocks)
 		return f
 	}
-	expect(t, "contexts and restored blocks", observe(release), observe(tree), 15)
+	expect(t, "files", "contexts and restored blocks", observe(release), observe(tree), 15)
+}
+
+// notState matches fields that describe a response, a file's encoding or a running timer.
+var notState = regexp.MustCompile(`^\.(read|hold|file|size|sha256|format)\b|\.(left|since)$`)
+
+// addValues adds the values of a JSON document as facts. A fact about an element of a list
+// includes the element's name or key.
+func addValues(t *testing.T, f facts, what string, doc []byte) {
+	must(t, walkJSON(doc, func(path string, value any) {
+		object, _ := value.(map[string]any)
+		id := ""
+		for _, key := range []string{"kind", "key", "name", "member", "token"} {
+			if s, ok := object[key].(string); ok {
+				id += " " + s
+			}
+		}
+		for key, field := range object {
+			if isScalar(field) && !notState.MatchString(path+"."+key) {
+				f.add("%s%s: %s.%s = %v", what, id, path, key, field)
+			}
+		}
+	}))
 }

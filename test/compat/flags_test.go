@@ -76,15 +76,6 @@ var textValues = map[string][]string{
 	"server":        {"127.0.0.1:7420", "s1:7420,s2:7420"},
 }
 
-// changedDefaults are the defaults of a release that the tree no longer shows.
-var changedDefaults = []tolerated{
-	{`berth serve: --member-ttl has the default "5s"`, "it still has, except with --timing wan, where a failover cost leases"},
-	{`berth fault run: --duration has the default "15s"`, "that is now the minimum: a run passed without most of its faults"},
-	{`berth place: --timeout has the default "10s"`, "the call ended before a second member was tried"},
-	{`berth lock acquire: --holder has the default "host and process"`, "the help did not show the value's form"},
-	{`berth lock run: --holder has the default "host and process"`, "the help did not show the value's form"},
-}
-
 func checkFlags(t *testing.T, release, tree *version) {
 	var flags []struct {
 		flagTrial
@@ -115,10 +106,7 @@ func checkFlags(t *testing.T, release, tree *version) {
 		return f
 	}
 	before := observe(release)
-	for _, d := range changedDefaults {
-		delete(before, d.fact)
-	}
-	expect(t, "commands, flags, variables and configuration keys", before, observe(tree), 2500)
+	expect(t, "flags", "commands, flags, variables and configuration keys", before, observe(tree), 2500)
 	samples := []string{ // one of each kind
 		"berth get is berth lookup",
 		"berth fault locker is berth fault locker",
@@ -127,14 +115,9 @@ func checkFlags(t *testing.T, release, tree *version) {
 		"berth place: --quiet needs no value",
 		"berth serve: --snapshot-entries accepts 65535",
 		"berth serve: BERTH_DATA_DIR sets --data-dir: true",
-	}
-	if release.atLeast("0.2.0") {
-		samples = append(samples,
-			"berth serve: the configuration file accepts member-ttl: 2s",
-			"berth serve: the configuration file accepts join: [s1:7421,s2:7421]")
-	}
-	if release.atLeast("0.3.0") {
-		samples = append(samples, "berth agent: the configuration file accepts stop-timeout: 2s")
+		"berth serve: the configuration file accepts member-ttl: 2s",
+		"berth serve: the configuration file accepts join: [s1:7421,s2:7421]",
+		"berth agent: the configuration file accepts stop-timeout: 2s",
 	}
 	for _, fact := range samples {
 		if !before[fact] {

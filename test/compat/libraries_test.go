@@ -30,6 +30,7 @@ func checkLibraries(t *testing.T, release, tree *version) {
 		after.checkTypes(t)
 	})
 	server := startPostgres(t)
+	t.Run("frozen", func(t *testing.T) { checkFrozenRows(t, server, after) })
 	for name, order := range map[string][2]libraries{"upgrade": {before, after}, "rollback": {after, before}} {
 		database := server.newDatabase(name)
 		t.Run(name, func(t *testing.T) {
@@ -133,7 +134,7 @@ func (l libraries) checkTypes(t *testing.T) {
 
 // cartService is a process of one of the services.
 type cartService struct {
-	name string
+	name, runtime string
 	*process
 }
 
@@ -144,7 +145,7 @@ func (l libraries) startServices(t *testing.T, database []string) (services []*c
 		"asyncio": l.command(python, "carts.py", "asyncio"),
 	} {
 		cmd.Env = append(cmd.Env, database...)
-		s := &cartService{name + "-" + l.version, start(t, cmd)}
+		s := &cartService{name + "-" + l.version, name, start(t, cmd)}
 		s.next()
 		services = append(services, s)
 	}

@@ -62,8 +62,7 @@ func requiredCommit(t *testing.T, goMod []byte) string {
 
 // Users of a nested module get the berth that it requires, unless they select one themselves.
 func TestModules_RequireLastRelease(t *testing.T) {
-	_, tree := loadVersions(t)
-	release := tree.previous
+	release := lastRelease(t)
 	for _, dir := range nestedModules(t) {
 		required := requiredCommit(t, read(t, filepath.Join(repository, dir, "go.mod")))
 		if exec.Command("git", "merge-base", "--is-ancestor", release.commit, required).Run() != nil {
@@ -75,8 +74,7 @@ func TestModules_RequireLastRelease(t *testing.T) {
 // A program may combine a released nested module with a newer berth. Its `go mod tidy` then fails unless
 // berth still has every package that the module or its tests import, even an internal one.
 func TestModules_ReleasedImportsExist(t *testing.T) {
-	_, tree := loadVersions(t)
-	release := tree.previous
+	release := lastRelease(t)
 	git := func(args ...string) []byte {
 		return output(t, exec.Command("git", append([]string{"-C", repository}, args...)...))
 	}

@@ -15,25 +15,9 @@ import (
 	"testing"
 )
 
-// outputTurn lets one checkOutput run at a time. Each has four clusters, and together they would starve
-// the clusters of the other checks.
-var outputTurn sync.Mutex
-
-const noteBreaksScripts = "0.9.0 printed a note at a list's limit, which broke scripts that merge both streams behind ssh"
-
-// droppedNotes are the notes of a release that the tree no longer prints with JSON output.
-var droppedNotes = []tolerated{
-	{"0 list --limit 2 (stderr): $ has type object", noteBreaksScripts},
-	{"0 list --limit 2 (stderr): $.note has type string", noteBreaksScripts},
-	{"0 list --limit 2 --page ${.nextPageToken} (stderr): $ has type object", noteBreaksScripts},
-	{"0 list --limit 2 --page ${.nextPageToken} (stderr): $.note has type string", noteBreaksScripts},
-}
-
 // checkOutput runs the same command lines with both versions, and compares exit statuses, error
 // reasons, JSON fields and metrics. It also runs each version's client against the other's servers.
 func checkOutput(t *testing.T, release, tree *version) {
-	outputTurn.Lock()
-	defer outputTurn.Unlock()
 	var online, metrics, offline [4]facts
 	var passed [4]bool
 	var runs sync.WaitGroup
@@ -43,9 +27,10 @@ func checkOutput(t *testing.T, release, tree *version) {
 		runs.Go(func() {
 			passed[i] = t.Run(name(i), func(t *testing.T) {
 				c := newCluster(t)
-				online[i], metrics[i] = observeCluster(c, release, pair[0], pair[1])
+				c.runsTree = slices.Contains(pair[:], tree)
+				online[i], metrics[i] = observeCluster(c, pair[0], pair[1])
 				if pair[0] == pair[1] {
-					offline[i] = observeOffline(c, release, pair[0])
+					offline[i] = observeOffline(c, pair[0])
 				}
 			})
 		})
@@ -54,21 +39,18 @@ func checkOutput(t *testing.T, release, tree *version) {
 	if !passed[0] {
 		return // there is nothing to compare with
 	}
-	for _, d := range droppedNotes {
-		delete(online[0], d.fact)
-	}
 	for i := 1; i < len(pairs); i++ {
 		if online[i] != nil { // else the run has failed
-			expect(t, "output of "+name(i), online[0], online[i], 500)
+			expect(t, "output", "output of "+name(i), online[0], online[i], 500)
 		}
 	}
 	if offline[1] != nil {
-		expect(t, "metrics", metrics[0], metrics[1], 60)
-		expect(t, "output of commands without a cluster", offline[0], offline[1], 300)
+		expect(t, "output", "metrics", metrics[0], metrics[1], 60)
+		expect(t, "output", "output of commands without a cluster", offline[0], offline[1], 300)
 	}
 }
 
-func observeCluster(c *cluster, release, client, servers *version) (out, metrics facts) {
+func observeCluster(c *cluster, client, servers *version) (out, metrics facts) {
 	t := c.t
 	out, metrics = facts{}, facts{}
 	c.useTLS(servers)
@@ -80,8 +62,8 @@ func observeCluster(c *cluster, release, client, servers *version) (out, metrics
 	out.add("host exits with %d after SIGTERM", c.host(client, "m0", out).stop(syscall.SIGTERM))
 	c.host(client, "m1", out)
 	c.host(client, "m2", out)
-	runScript(c, release, client, out, "testdata/online.txt", c.clientFlags())
-	observeMetrics(c, servers, c.servers[:2], metrics) // the script has removed the third
+	runScript(c, client, out, "testdata/online.txt", c.clientFlags())
+	observeMetrics(c, c.servers[:2], metrics) // the script has removed the third
 	for _, s := range c.servers[:2] {
 		out.add("serve exits with %d after SIGTERM", s.stop(syscall.SIGTERM))
 	}
@@ -90,7 +72,7 @@ func observeCluster(c *cluster, release, client, servers *version) (out, metrics
 
 // observeMetrics adds the metrics of the servers. Only a leader reports those of the rebalancer, after
 // its first step, so the function scrapes again while the leader changes.
-func observeMetrics(c *cluster, v *version, servers []*server, metrics facts) {
+func observeMetrics(c *cluster, servers []*server, metrics facts) {
 	eventually(c.t, "scrape the leader", func() error {
 		for _, s := range servers {
 			b, err := c.get(s, "/metrics")
@@ -99,7 +81,7 @@ func observeMetrics(c *cluster, v *version, servers []*server, metrics facts) {
 			}
 			addMetrics(metrics, string(b))
 		}
-		if fact := "berth_rebalancer_paused is a gauge"; v.atLeast("0.2.0") && !metrics[fact] {
+		if fact := "berth_rebalancer_paused is a gauge"; !metrics[fact] {
 			return fmt.Errorf("no server reports that %s", fact)
 		}
 		return nil
@@ -136,10 +118,10 @@ func observeExport(c *cluster, v *version, metrics facts) {
 	}
 }
 
-func observeOffline(c *cluster, release, v *version) facts {
+func observeOffline(c *cluster, v *version) facts {
 	f := facts{}
 	c.t.Cleanup(func() { _ = c.command(v.berth(), "dev", "stop", "--data-dir=xdg/berth/dev").Run() })
-	runScript(c, release, v, f, "testdata/offline.txt", nil)
+	runScript(c, v, f, "testdata/offline.txt", nil)
 	must(c.t, walkJSON(output(c.t, c.command(v.berth(), "explain", "-o", "jsonl")), func(path string, value any) {
 		if e, ok := value.(map[string]any); ok && path == "" {
 			f.add("reason %v has code %v, retry %v, exit status %v",
@@ -158,8 +140,7 @@ func observeOffline(c *cluster, release, v *version) facts {
 // follow "-o json" and flags. ${.a.b} is the value that the field had in the latest output with
 // such a field, ${closed} is an address where nothing listens, ${testdata} is that directory, and a
 // word in 'quotes' is literal.
-// A line that starts with [VERSION] is skipped if the release is older than that.
-func runScript(c *cluster, release, v *version, f facts, path string, flags []string) {
+func runScript(c *cluster, v *version, f facts, path string, flags []string) {
 	t := c.t
 	values := map[string]string{"closed": freeAddress(t), "dir": c.dir, "testdata": abs(t, "testdata")}
 	stdin := "" // enough identities that every member owns some, whatever the cluster's seed
@@ -169,11 +150,6 @@ func runScript(c *cluster, release, v *version, f facts, path string, flags []st
 	for line := range strings.Lines(string(read(t, path))) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
-		}
-		if m := scriptSince.FindStringSubmatch(line); m != nil {
-			if line = m[2]; !release.atLeast(m[1]) {
-				continue
-			}
 		}
 		words := scriptWord.FindAllString(line, -1)
 		statuses := strings.Split(words[0], "|")
@@ -200,6 +176,7 @@ func runScript(c *cluster, release, v *version, f facts, path string, flags []st
 			err := cmd.Run()
 			status := cmd.ProcessState.ExitCode()
 			if slices.Contains(statuses, fmt.Sprint(status)) {
+				f.add("%s: has that exit status", line)
 				break
 			}
 			// On a busy machine, a command may give up before it has connected, and the cluster of the
@@ -207,7 +184,11 @@ func runScript(c *cluster, release, v *version, f facts, path string, flags []st
 			mayBeTooSlow := words[1] == "demo" || strings.Contains(stdout.String(), "too slow to judge")
 			if retry := status == exitUnavailable || mayBeTooSlow; !retry || attempt == 3 {
 				tail := stderr.Bytes()[max(0, stderr.Len()-2000):]
-				t.Errorf("%s: %s: got exit status %d (%v)\n%.500s%s", path, line, status, err, &stdout, tail)
+				report := t.Errorf
+				if c.runsTree { // the missing fact fails the check, unless the break is intended
+					report = t.Logf
+				}
+				report("%s: %s: got exit status %d (%v)\n%.500s%s", path, line, status, err, &stdout, tail)
 				break
 			}
 		}
@@ -227,7 +208,6 @@ func runScript(c *cluster, release, v *version, f facts, path string, flags []st
 const exitUnavailable = 4
 
 var (
-	scriptSince    = regexp.MustCompile(`^\[([0-9.]+)\] (.*)`)
 	scriptWord     = regexp.MustCompile(`'[^']*'|\S+`)
 	scriptVariable = regexp.MustCompile(`^[A-Z_]+=`)
 	scriptCommand  = regexp.MustCompile(`( [a-z]+\b)+( |$)`)
@@ -272,6 +252,8 @@ func addMetrics(f facts, text string) {
 			f.add("%s has label %s", m[1], label[1])
 			open := slices.Contains([]string{"server", "version", "cluster", "le"}, label[1])
 			open = open || strings.Contains(label[0], " hash ") // of this run's CA
+			// A default may depend on the machine, and checkFlags compares those that do not.
+			open = open || (m[1] == "berth_setting_info" && label[1] == "value")
 			// Only the server that got a failed request has its series, and the script removes a server.
 			open = open || (m[1] == "berth_requests_total" && !strings.Contains(m[2], `result="served"`))
 			if !open && !strings.Contains(m[1], "_duration_") {
@@ -304,11 +286,4 @@ func startCollector(t *testing.T) (url string, received func() []byte) {
 		defer mu.Unlock()
 		return slices.Clone(all)
 	}
-}
-
-// checkStrict verifies that a new warning fails no script for settings that a release has accepted.
-func checkStrict(t *testing.T, tree *version) {
-	c := newCluster(t)
-	c.serveAll(tree, "--timing=wan", "--member-ttl=8s")
-	c.call(tree, "status", "--strict", "--wait=1m")
 }

@@ -19,7 +19,7 @@ import (
 // takes minutes to compile and does not compare HTTP bindings.
 func checkProto(t *testing.T, release, tree *version) {
 	before, after := protoFacts(t, os.DirFS(release.src)), protoFacts(t, os.DirFS(tree.src))
-	expect(t, "protobuf", before, after, 1000)
+	expect(t, "proto", "protobuf", before, after, 1000)
 	for _, name := range []string{"berth.v1", "berth.peer.v1", "berth.command.v1", "berth.snapshot.v1"} {
 		if !before["package "+name] {
 			t.Errorf("observed no package %s", name)

@@ -15,18 +15,11 @@ import (
 // counterModule has the README's counter, which uses the packages service and sqlstate.
 const counterModule = "examples/quickstart"
 
-// firstServiceRelease is the release whose counter every later version must build and run.
-const firstServiceRelease = "0.5.0"
-
 func (v *version) counter() string { return filepath.Join(v.bin, "counter") }
 
-// buildCounter builds the counter of firstServiceRelease with this version's library.
+// buildCounter builds the last release's counter with this version's library.
 func (v *version) buildCounter(t *testing.T) {
-	first := v
-	for first.name != firstServiceRelease {
-		first = first.previous
-	}
-	source := filepath.Join(first.src, counterModule, "counter", "main.go")
+	source := filepath.Join(lastRelease(t).src, counterModule, "counter", "main.go")
 	goTool(t, filepath.Join(v.src, counterModule), "build", "-buildvcs=false", "-ldflags=-w", "-o", v.counter(), source)
 }
 

@@ -10,7 +10,7 @@ func (v *version) statePrograms() string { return filepath.Join(v.bin, "state") 
 // buildStatePrograms builds testdata/state in the counter's module, which has a database driver.
 func (v *version) buildStatePrograms(t *testing.T) {
 	args := []string{"build", "-buildvcs=false", "-ldflags=-w", "-o", v.statePrograms()}
-	goTool(t, filepath.Join(v.src, counterModule), append(args, v.files(t, "testdata/state/*.go")...)...)
+	goTool(t, filepath.Join(v.src, counterModule), append(args, glob(t, "testdata/state/*.go")...)...)
 }
 
 func startOneServer(t *testing.T, v *version) *cluster {
@@ -18,33 +18,6 @@ func startOneServer(t *testing.T, v *version) *cluster {
 	c.servers = c.servers[:1]
 	c.serveAll(v, "--member-ttl=10m", "--activation-timeout=1m")
 	return c
-}
-
-// checkState runs the programs of a release with its own library, and with the tree's.
-func checkState(t *testing.T, release, tree *version) {
-	resultsOf := func(v *version) string {
-		c := startOneServer(t, release)
-		cmd := c.command(v.statePrograms(), release.name)
-		cmd.Env = append(cmd.Env, "BERTH_SERVER="+c.addresses())
-		return string(output(t, cmd))
-	}
-	if got, want := resultsOf(tree), resultsOf(release); got != want || want == "" {
-		t.Errorf("got:\n%swant:\n%s", got, want)
-	}
-	if release.name == "0.8.0" { // the first with receipts
-		checkReceipts(t, release)
-		checkReceipts(t, tree)
-	}
-}
-
-// checkReceipts repeats the requests of stored receipts, which must return their first results.
-func checkReceipts(t *testing.T, v *version) {
-	c := startOneServer(t, v)
-	cmd := c.command(v.statePrograms(), "receipts", abs(t, "testdata/state/receipts.sql"), "moved", "recent", "new")
-	cmd.Env = append(cmd.Env, "BERTH_SERVER="+c.addresses())
-	if got, want := string(output(t, cmd)), "moved 2\nrecent 4\nnew 6\n"; got != want {
-		t.Errorf("stored receipts with %s: got:\n%swant:\n%s", v.name, got, want)
-	}
 }
 
 // checkPeers lets each version call the other's peer route, and continue its values with a schema number.

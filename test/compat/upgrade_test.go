@@ -8,12 +8,32 @@ import (
 	"testing"
 )
 
-// checkUpgrade replaces the servers one at a time, rolls them back, and then upgrades and finalizes,
+// checkUpgrade upgrades a cluster that the release has formed, and one that was never finalized since
+// feature level 3.
+func checkUpgrade(t *testing.T, release, tree *version) {
+	t.Run("new", func(t *testing.T) {
+		t.Parallel()
+		upgradeUnderLoad(newCluster(t), release, tree, alarmCalled)
+	})
+	t.Run("level-3", func(t *testing.T) {
+		t.Parallel()
+		c := newCluster(t)
+		unpack(t, "0.2.0", c.dir)
+		upgradeUnderLoad(c, release, tree, "UNSUPPORTED_VERSION")
+	})
+}
+
+// alarmCalled is the result of an alarm in a cluster whose feature level has alarms.
+const alarmCalled = "called"
+
+// upgradeUnderLoad replaces the servers one at a time, rolls one back, and then upgrades and finalizes,
 // as docs/upgrading.md describes it. Two processes with the release's library and one with the
 // tree's run throughout; see testdata/client/load.go for what each of them does and verifies.
-func checkUpgrade(t *testing.T, release, tree *version) {
-	c := newCluster(t)
+// unfinalized is the result of an alarm before the upgrade is final, which shows the feature level.
+func upgradeUnderLoad(c *cluster, release, tree *version, unfinalized string) {
 	const ttl = "--member-ttl=10s" // twice the default, because the other checks load the machine
+	t := c.t
+	c.useTLS(release)
 	c.serveAll(release, ttl)
 	step := c.startLoad(release, release, tree)
 	upgrade := func(s *server) { c.restart(tree, s, ttl) }
@@ -23,34 +43,17 @@ func checkUpgrade(t *testing.T, release, tree *version) {
 			t.Errorf("setting an alarm: got %s, want %s", got, want)
 		}
 	}
-	beforeFinalizing := "UNSUPPORTED_VERSION"
-	if release.atLeast("0.4.0") {
-		beforeFinalizing = "called"
-	}
 	step("all servers are old", func() {
 		c.elect(release, s3)
-		if release.atLeast("0.2.0") {
-			c.call(release, "place", "--keep", "cart/always-on") // raises the feature level to 3
-		}
-		if release.atLeast("0.9.0") { // without --rebalance, because the load expects no move
-			c.call(release, "kind", "set", "cart", "--strategy=balanced", "--rebalance-by=requests")
-		}
+		c.call(release, "place", "--keep", "cart/always-on")
 	})
-	step("s1 is new and follows an old leader", func() { upgrade(s1); wantAlarm(beforeFinalizing) })
-	step("s1 leads two old servers", func() {
-		c.elect(release, s1)
-		wantAlarm(beforeFinalizing)
-		c.wantLevel6Rejected(release, tree)
-	})
+	step("s1 is new and follows an old leader", func() { upgrade(s1); wantAlarm(unfinalized) })
+	step("s1 leads two old servers", func() { c.elect(release, s1); wantAlarm(unfinalized) })
 	step("s2 is new, and s3 leads two new servers", func() { upgrade(s2); c.elect(release, s3) })
-	step("all servers are new", func() { upgrade(s3); wantAlarm(beforeFinalizing) })
-
-	rollBack := func(s *server) { c.restart(release, s, ttl) }
-	step("s1 is rolled back and leads two new servers", func() { rollBack(s1); c.elect(tree, s1) })
-	step("all servers are rolled back", func() { rollBack(s2); rollBack(s3) })
-	step("all servers are new again", func() { upgrade(s1); upgrade(s2); upgrade(s3) })
-	step("the upgrade is final", func() { c.call(tree, "upgrade", "finalize"); wantAlarm("called") })
-	step("a kind has the settings of level 6", func() { c.useLevel6(release, tree) })
+	step("all servers are new", func() { upgrade(s3); wantAlarm(unfinalized) })
+	step("s1 is rolled back and leads two new servers", func() { c.restart(release, s1, ttl); c.elect(tree, s1) })
+	step("all servers are new again", func() { upgrade(s1) })
+	step("the upgrade is final", func() { c.call(tree, "upgrade", "finalize"); wantAlarm(alarmCalled) })
 	if c.featureLevel(release) < c.featureLevel(tree) {
 		step("the release refuses to start", func() {
 			s1.stop(syscall.SIGTERM)

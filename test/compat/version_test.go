@@ -8,9 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 
@@ -23,102 +21,76 @@ const (
 	treeName   = "tree"
 )
 
-// loadVersions returns the releases, oldest first, and the working tree.
-func loadVersions(t *testing.T) (releases []*version, tree *version) {
-	var previous *version
+// releases returns the version and the commit of each release, oldest first.
+func releases(t *testing.T) (all []*version) {
 	for line := range strings.Lines(string(read(t, "releases.txt"))) {
 		fields := strings.Fields(line)
 		if len(fields) != 2 || !semver.IsValid("v"+fields[0]) {
 			t.Fatalf("releases.txt: got %q, want a version and a commit", line)
 		}
-		name, commit := fields[0], fields[1]
-		src := sourceOf(t, commit)
-		previous = &version{name: name, commit: commit, src: src, bin: src + ".bin", previous: previous}
-		releases = append(releases, previous)
+		all = append(all, &version{name: fields[0], commit: fields[1]})
 	}
-	if len(releases) == 0 {
+	if len(all) == 0 {
 		t.Fatal("releases.txt lists no release")
 	}
-	return releases, &version{name: treeName, src: abs(t, repository), bin: abs(t, filepath.Join(binDir, treeName)), previous: previous}
+	return all
+}
+
+// lastRelease returns that release with its source.
+func lastRelease(t *testing.T) *version {
+	all := releases(t)
+	last := all[len(all)-1]
+	last.src = sourceOf(t, last.commit)
+	last.bin = last.src + ".bin"
+	return last
+}
+
+func workingTree(t *testing.T) *version {
+	return &version{name: treeName, src: abs(t, repository), bin: abs(t, filepath.Join(binDir, treeName))}
 }
 
 // version is a release or the working tree.
 type version struct {
-	name     string   // such as 0.2.0, or treeName
-	commit   string   // empty for the tree
-	src      string   // root of the source
-	bin      string   // directory of the programs that build makes
-	previous *version // nil for the first release
-
-	checks  []string // the names of those that use this version
-	exports string   // a line for each package: its import path and the file of its export data
+	name   string // such as 0.13.0, or treeName
+	commit string // empty for the tree
+	src    string // root of the source
+	bin    string // directory of the programs that build makes
 }
 
-// isIn reports whether a check uses v in this run.
-func (v *version) isIn(check string) bool { return slices.Contains(v.checks, check) }
-
-// atLeast reports whether v is the named release or a later version.
-func (v *version) atLeast(release string) bool {
-	return v.name == treeName || semver.Compare("v"+v.name, "v"+release) >= 0
-}
-
-// sinceInName matches the name of a file in testdata that needs a release, as in a.since-0.2.0.go.
-var sinceInName = regexp.MustCompile(`\.since-([0-9.]+)\.\w+$`)
-
-// files returns the files that match a pattern, except those that need a later release.
-func (v *version) files(t *testing.T, pattern string) []string {
+// glob returns the absolute paths of the files that match a pattern.
+func glob(t *testing.T, pattern string) []string {
 	files, err := filepath.Glob(abs(t, pattern))
 	must(t, err)
-	return slices.DeleteFunc(files, func(file string) bool {
-		m := sinceInName.FindStringSubmatch(file)
-		return m != nil && !v.atLeast(m[1])
-	})
+	return files
 }
 
 func (v *version) berth() string  { return filepath.Join(v.bin, "berth") }
 func (v *version) client() string { return filepath.Join(v.bin, "client") }
 func (v *version) probe() string  { return filepath.Join(v.bin, "probe") }
 
-// build makes the programs, and the export data of all packages that users can import.
+// build makes the programs. Those of a release are built again only if their inputs change.
 func (v *version) build(t *testing.T) {
-	// A release's programs are built once, and again only if their inputs change.
 	stamp, inputs := filepath.Join(v.bin, "inputs"), v.digestOfInputs(t)
-	if built, _ := os.ReadFile(stamp); v.name == treeName || !bytes.Equal(built, inputs) {
-		must(t, os.RemoveAll(stamp))
-		v.buildPrograms(t)
-		must(t, os.WriteFile(stamp, inputs, 0o644))
+	if built, _ := os.ReadFile(stamp); v.name != treeName && bytes.Equal(built, inputs) {
+		return
 	}
-	const format = `{{if and .Export (ne .Name "main")}}{{.ImportPath}} {{.Export}}{{end}}`
-	for _, dir := range append([]string{"."}, nestedModules(t)...) {
-		if _, err := os.Stat(filepath.Join(v.src, dir, "go.mod")); err == nil {
-			v.exports += string(goTool(t, filepath.Join(v.src, dir), "list", "-export", "-f", format, "./..."))
-		}
-	}
-}
-
-// buildPrograms makes berth, and the other programs that this version's checks use.
-func (v *version) buildPrograms(t *testing.T) {
+	must(t, os.RemoveAll(stamp))
 	must(t, os.MkdirAll(v.bin, 0o755))
 	v.goBuild(t, v.berth(), "./cmd/berth")
-	v.goBuild(t, v.client(), v.files(t, "testdata/client/*.go")...)
-	if v.isIn("flags") {
-		v.goBuild(t, v.probe(), "-modfile", probeModFile(t, v), "./cmd/berth")
-	}
-	if v.isIn("service") || v.isIn("faultapp") {
-		v.buildCounter(t)
-	}
-	if v.isIn("state") {
-		v.buildStatePrograms(t)
-	}
+	v.goBuild(t, v.client(), glob(t, "testdata/client/*.go")...)
+	v.goBuild(t, v.probe(), "-modfile", probeModFile(t, v), "./cmd/berth")
+	v.buildCounter(t)
+	v.buildStatePrograms(t)
+	must(t, os.WriteFile(stamp, inputs, 0o644))
 }
 
-// digestOfInputs covers all that buildPrograms depends on, besides a release's own source.
+// digestOfInputs covers all that build depends on, besides a release's own source.
 func (v *version) digestOfInputs(t *testing.T) []byte {
 	digest := sha256.New()
-	fmt.Fprintln(digest, runtime.Version(), v.checks)
+	fmt.Fprintln(digest, runtime.Version())
 	recipes := []string{"version_test.go", "flags_test.go", "service_test.go", "state_test.go"}
 	for _, pattern := range append(recipes, "testdata/*.go", "testdata/*/*.go", filepath.Join(v.src, "go.mod")) {
-		for _, file := range v.files(t, pattern) {
+		for _, file := range glob(t, pattern) {
 			digest.Write(read(t, file))
 		}
 	}
@@ -135,14 +107,13 @@ func goTool(t *testing.T, dir string, args ...string) []byte {
 	return output(t, exec.Command("go", append([]string{"-C", dir}, args...)...))
 }
 
-// sourceOf returns a directory with a commit's files, which build with the tree's hashicorp/raft. The
-// path is the same for every clone, because it is part of the key of Go's build cache.
+// sourceOf returns a directory with a commit's files. The path is the same for every clone, because it
+// is part of the key of Go's build cache.
 func sourceOf(t *testing.T, commit string) string {
 	cache, err := os.UserCacheDir()
 	must(t, err)
 	dir := filepath.Join(cache, "berth-compat", commit[:7])
 	must(t, extract(repository, commit, dir))
-	output(t, exec.Command(filepath.Join(repository, ".ci/scripts/pin-raft"), dir))
 	return dir
 }
 

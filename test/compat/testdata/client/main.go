@@ -1,6 +1,5 @@
-// Command client is a user's program. The checks build it once with each version of berth. A file
-// named *.since-VERSION.go may use what that release exports, and the others only what every release
-// does. It prints JSON, and exits with status 1 on any error.
+// Command client is a user's program. The checks build it with the last release, and with the tree.
+// It prints JSON, and exits with status 1 on any error.
 //
 //	client load SERVERS NAME       see load.go
 //	client populate SERVERS ROUND  see populate.go
@@ -8,12 +7,9 @@
 //	client snapshot FILE           see records.go
 //	client schema log|snapshot     see records.go
 //	client level                   prints the highest feature level
-//	client pipeline SERVER NAME    see pipeline.since-0.2.0.go
-//	client linger SERVERS NAME     see linger.since-0.3.0.go
-//	client alarm SERVERS           see alarm.since-0.4.0.go
+//	client alarm SERVERS           see alarm.go
 //	client service ADDRESS NAME    see service.go
-//	client scripted ADDRESS T1 T2  see scripted.go
-//	client recorded SERVERS NAME   see takeover.since-0.4.0.go
+//	client recorded SERVERS NAME   see takeover.go
 package main
 
 import (
@@ -39,6 +35,7 @@ var commands = map[string]func(args []string){
 	"log":      func(args []string) { emit(logRecords(args[0])) },
 	"snapshot": func(args []string) { emit(snapshotRecords(args[0])) },
 	"service":  func(args []string) { runService(args[0], args[1]) },
+	"alarm":    func(args []string) { emit(tryAlarm(open(args[0]), "1")) },
 	"level":    func([]string) { emit(fsm.FeatureLevel) },
 	"schema":   func(args []string) { emit(newRecords(args[0])) },
 }

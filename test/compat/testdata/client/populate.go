@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -15,7 +16,12 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-var populateSteps = []func(c *lookupclient.Client, round string){populateMembers, populatePlacements, populateLocks}
+var populateSteps = []func(c *lookupclient.Client, round string){
+	populateMembers, populatePlacements, populateRelapse, populateLocks,
+	populateAlarms, populateKept, populateOutdatedRemove, populateRebalancer,
+	populateOffer, populateCordon, populatePrefer, populateOutage, populateBalanced,
+	populateUnhealthy, // last, because the member is unhealthy only for some seconds
+}
 
 // populate causes every command that a client can cause, and leaves every kind of record in the
 // state. All names end in round. Its members run until standard input is closed.
@@ -87,6 +93,26 @@ func populatePlacements(c *lookupclient.Client, round string) {
 	go c.Place(ctx, id("slow", "1"))  // stays pending
 	<-crashed
 	<-activating
+}
+
+// populateRelapse places an identity again after its crash. From feature level 4 on, that chooses
+// another member, so the log replays to this state only with the rules of its own level.
+func populateRelapse(c *lookupclient.Client, round string) {
+	id := placement.Identity{Kind: "relapse" + round, Key: "kept"}
+	var runs atomic.Int32
+	kinds := map[string]lookupclient.Kind{id.Kind: {Run: func(a *lookupclient.Activation) {
+		if runs.Add(1) == 1 {
+			a.Fail(errors.New("crash"))
+			return
+		}
+		<-a.Context().Done()
+	}}}
+	join(c, "relapse-a"+round, kinds)
+	join(c, "relapse-b"+round, kinds)
+	await("the placement after a crash", func() bool {
+		_, _, err := c.Place(ctx, id)
+		return err == nil && runs.Load() > 1
+	})
 }
 
 func populateLocks(c *lookupclient.Client, round string) {

@@ -10,12 +10,12 @@ import (
 	"google.golang.org/protobuf/reflect/protopath"
 	"google.golang.org/protobuf/reflect/protorange"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/berth/berth/fsm/commandpb"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/snapshot"
-	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
 // records describes a log or a snapshot.
@@ -29,7 +29,7 @@ type records struct {
 
 var schemas = map[string]protoreflect.FileDescriptor{
 	"log":      commandpb.File_fsm_commandpb_command_proto,
-	"snapshot": snapshotpb.File_snapshot_snapshotpb_snapshot_proto,
+	"snapshot": snapshotMessage("Header").Descriptor().ParentFile(),
 }
 
 // newRecords returns the records of an empty log or snapshot.
@@ -74,11 +74,16 @@ func logRecords(dir string) *records {
 	return r
 }
 
+// snapshotMessage finds a message by its name, because the generated package is internal.
+func snapshotMessage(name protoreflect.Name) protoreflect.MessageType {
+	return must(protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName("berth.snapshot.v1").Append(name)))
+}
+
 // payloads has the message of each type of frame.
-var payloads = map[byte]proto.Message{
-	1: &snapshotpb.Header{}, 2: &snapshotpb.Kinds{}, 3: &snapshotpb.Servers{}, 4: &snapshotpb.Slots{},
-	5: &snapshotpb.Results{}, 7: &snapshotpb.Sessions{}, 8: &snapshotpb.Locks{}, 9: &snapshotpb.Blocks{},
-	10: &snapshotpb.Moves{}, 12: &snapshotpb.Timeline{}, 13: &snapshotpb.Crashes{},
+var payloads = map[byte]protoreflect.Name{
+	1: "Header", 2: "Kinds", 3: "Servers", 4: "Slots",
+	5: "Results", 7: "Sessions", 8: "Locks", 9: "Blocks",
+	10: "Moves", 12: "Timeline", 13: "Crashes", 50: "KeptIdentities", 60: "Alarms",
 }
 
 // snapshotRecords reads the frames of a snapshot file, as snapshot/FORMAT.md defines them.
@@ -94,8 +99,8 @@ func snapshotRecords(path string) *records {
 		if b = b[size:]; compressed {
 			payload = must(decoder.DecodeAll(payload, nil))
 		}
-		if m := payloads[frame]; m != nil {
-			r.add(payload, m)
+		if name := payloads[frame]; name != "" {
+			r.add(payload, snapshotMessage(name).New().Interface())
 		} else if frame != placements {
 			check(fmt.Errorf("%s: add frame type %d to payloads", path, frame))
 		}

@@ -8,14 +8,7 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
 )
-
-func init() {
-	commands["alarm"] = func(args []string) { emit(tryAlarm(open(args[0]), "1")) }
-	populateSteps = append(populateSteps, populateAlarms)
-	payloads[60] = &snapshotpb.Alarms{}
-}
 
 // populateAlarms causes the records of feature level 5.
 func populateAlarms(c *lookupclient.Client, round string) {

@@ -15,10 +15,6 @@ import (
 
 // This file causes the records of feature level 4. The member of a crash comes by itself.
 
-func init() {
-	populateSteps = append(populateSteps, populateOffer, populateCordon, populatePrefer, populateOutage)
-}
-
 // populateOffer places an identity on a member without a capacity.
 func populateOffer(c *lookupclient.Client, round string) {
 	name := "offered" + round

@@ -12,15 +12,9 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
 // This file causes the records of feature level 3. Those of level 2 come with TLS.
-
-func init() {
-	payloads[50] = &snapshotpb.KeptIdentities{}
-	populateSteps = append(populateSteps, populateKept, populateRebalancer, populateUnhealthy)
-}
 
 func populateKept(c *lookupclient.Client, round string) {
 	kind := "singleton" + round
@@ -42,6 +36,18 @@ func populateKept(c *lookupclient.Client, round string) {
 	})
 
 	must(c.SetKind(ctx, "waiting"+round, lookupclient.KindUpdate{MinMembers: new(3)}))
+}
+
+// populateOutdatedRemove removes an always-on identity with the epoch of an owner that has left. Below
+// feature level 4, the identity is then no longer always on.
+func populateOutdatedRemove(c *lookupclient.Client, round string) {
+	id := placement.Identity{Kind: "orphan" + round, Key: "kept"}
+	owner := join(c, "departed"+round, map[string]lookupclient.Kind{id.Kind: {}})
+	p, _, err := c.PlaceWith(ctx, id, lookupclient.PlaceOptions{Keep: true})
+	check(err)
+	check(owner.Leave(ctx))
+	remove := &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Epoch: uint64(p.Epoch)}
+	_, _ = apiv1.NewPlacementsClient(c.Conn()).Remove(ctx, remove) // the result depends on the level
 }
 
 func populateRebalancer(c *lookupclient.Client, round string) {

@@ -13,12 +13,14 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-func init() { commands["wallet"] = serveWallet }
+func openWallets() *lookupclient.State[int] {
+	return must(sqlstate.OpenWith[int](context.Background(), db, sqlstate.Options{Table: "wallets", Schema: 2}))
+}
 
 // serveWallet behaves like the README's counter. But each request calls a peer route of the wallet
 // with the same key, whose value has a schema number and its own table.
 func serveWallet() {
-	wallets := must(sqlstate.OpenWith[int](context.Background(), db, sqlstate.Options{Table: "wallets", Schema: 2}))
+	wallets := openWallets()
 	s := &service.Service{Listen: os.Args[2], PeerListen: os.Args[3]}
 	s.Host("counter", lookupclient.Kind{})
 	s.Host("wallet", wallets.Kind(lookupclient.Kind{}))

@@ -6,8 +6,6 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-func init() { populateSteps = append(populateSteps, populateBalanced) }
-
 // populateBalanced causes the records of feature level 6: a kind's settings, and a placement of an
 // identity whose owner has left.
 func populateBalanced(c *lookupclient.Client, round string) {

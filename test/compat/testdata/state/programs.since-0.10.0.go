@@ -1,8 +1,0 @@
-package main
-
-// The manual of 0.10.0 has no new kind of program.
-func init() {
-	commands["0.10.0"] = func() {
-		runPrograms(map[string]func(string) any{"once": once})
-	}
-}
