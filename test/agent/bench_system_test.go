@@ -4,7 +4,6 @@ package agent
 
 import (
 	"bufio"
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,7 +11,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -63,24 +61,14 @@ func newTLSPair(b *testing.B) (owner, gateway *proctest.Agent) {
 	return owner, l.NewAgent("gateway", nil, append([]string{docRoute}, certificate...)...)
 }
 
-// buildRelease returns the path of the binary that the compatibility checks build. It is that of the
-// last release, or of the one in BENCH_RELEASE.
+// buildRelease returns the path of the last release's binary.
 func (l *agentLab) buildRelease() string {
-	releases, err := os.ReadFile("../compat/releases.txt")
-	l.Must(err)
-	words := strings.Fields(string(releases))
-	version := cmp.Or(os.Getenv("BENCH_RELEASE"), words[len(words)-2])
-	at := slices.Index(words, version)
-	if at < 0 {
-		l.T.Fatalf("releases.txt has no release %s", version)
+	build := exec.Command(".ci/scripts/build-earlier", l.Path("release"))
+	build.Dir = proctest.RepoPath(".")
+	if log, err := build.CombinedOutput(); err != nil {
+		l.T.Fatalf("build the last release: %v\n%s", err, log)
 	}
-	if log, err := exec.Command("go", "-C", "../compat", "test", "-count=1", "-run", "TestCompat/build/"+version).CombinedOutput(); err != nil {
-		l.T.Fatalf("build %s: %v\n%s", version, err, log)
-	}
-	cache, err := os.UserCacheDir()
-	l.Must(err)
-	commit := words[at+1]
-	return filepath.Join(cache, "berth-compat", commit[:7]+".bin", "berth")
+	return l.Path("release/berth")
 }
 
 // BenchmarkAgent_Requests compares the proxies' request rates. They take turns, and the results are the

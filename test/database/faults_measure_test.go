@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -27,27 +26,27 @@ const (
 	sampleInterval = 500 * time.Millisecond
 )
 
-// buildFaultWriters returns the path of a program for each commit.
-func buildFaultWriters(t *testing.T, columns []version) map[string]string {
-	programs := map[string]string{}
+// buildFaultWriters returns the path of a program, by whether it has the last release's library.
+func buildFaultWriters(t *testing.T, columns []version) map[bool]string {
+	programs := map[bool]string{}
 	for _, v := range columns {
-		if programs[v.commit] != "" {
+		if programs[v.isRelease()] != "" {
 			continue
 		}
-		programs[v.commit] = filepath.Join(t.TempDir(), "faultwriter")
-		build := exec.Command("go", "build", "-buildvcs=false", "-o", programs[v.commit], "./faultwriter")
-		if v.commit != "" {
-			build.Args = slices.Insert(build.Args, 2, "-tags=released")
-			build.Env = append(os.Environ(), "GOWORK="+workspaceWith(t, v.commit))
+		program := filepath.Join(t.TempDir(), "faultwriter")
+		build := exec.Command("go", "build", "-buildvcs=false", "-o", program, "./faultwriter")
+		if v.isRelease() {
+			build.Env = append(os.Environ(), "GOWORK="+releaseWorkspace(t))
 		}
 		outputOf(t, build)
+		programs[v.isRelease()] = program
 	}
 	return programs
 }
 
-// workspaceWith returns the path of a go.work that joins this module with an earlier berth.
-func workspaceWith(t *testing.T, commit string) string {
-	extract := exec.Command(".ci/scripts/earlier-source", commit)
+// releaseWorkspace returns the path of a go.work that joins this module with the last release.
+func releaseWorkspace(t *testing.T) string {
+	extract := exec.Command(".ci/scripts/earlier-source")
 	extract.Dir = "../.."
 	module, err := os.Getwd()
 	check(t, err)
@@ -68,7 +67,7 @@ func outputOf(t *testing.T, c *exec.Cmd) string {
 }
 
 // measureFault runs all cells through one fault of the same new servers.
-func measureFault(t *testing.T, f fault, cells []*cell, programs map[string]string) {
+func measureFault(t *testing.T, f fault, cells []*cell, programs map[bool]string) {
 	byKind := map[bool]*faultServer{}
 	var writers []*cellWriter
 	for i, c := range cells {
@@ -77,7 +76,7 @@ func measureFault(t *testing.T, f fault, cells []*cell, programs map[string]stri
 			byKind[isMySQL] = startFaultServer(t, isMySQL)
 		}
 		w := &cellWriter{cell: c, server: byKind[isMySQL], schema: fmt.Sprint("cell", i)}
-		w.start(t, programs[c.version.commit], f)
+		w.start(t, programs[c.version.isRelease()], f)
 		writers = append(writers, w)
 	}
 	var lastStart time.Duration

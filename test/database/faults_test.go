@@ -15,7 +15,7 @@ import (
 )
 
 // This file defines the table of database faults, and its rule: in each row, the working tree is as
-// good as the better of 0.6.0 and 0.7.0, within noise. `make database-faults` prints the whole table.
+// good as the last release, within noise. `make database-faults` prints the whole table.
 // The column "checked" also runs sqlstate.HealthCheck, and has its own rule: the check agrees with the writes,
 // and does not delay them.
 
@@ -26,17 +26,17 @@ var (
 	attemptsMax    = flag.Int("attempts", 3, "how often TestFaults measures a row that breaks the rule")
 )
 
-// version is a column of the table. Without a commit, it is the working tree.
-type version struct{ name, commit, options string }
+// version is a column of the table. All but one are the working tree.
+type version struct{ name, options string }
 
 var versions = []version{
-	{"0.6.0", "9b1a4b1b", "{}"},
-	{"0.7.0", "b74ae19b", "{}"},
-	{"tree", "", "{}"},
-	{"grouped", "", `{"GroupCommit":true}`},
-	{"checked", "", "{}"},
+	{"release", "{}"},
+	{"tree", "{}"},
+	{"grouped", `{"GroupCommit":true}`},
+	{"checked", "{}"},
 }
 
+func (v version) isRelease() bool { return v.name == "release" }
 func (v version) isChecked() bool { return v.name == "checked" }
 
 // faultPool has flags of faultwriter. Zero means no limit, or no timeout.
@@ -65,9 +65,6 @@ type fault struct {
 	network          string        // see faultwriter's type network
 	begin, end       func(*faultServer) error
 	isPostgresOnly   bool
-	// probes is how many connections the tree may open to look for a writable server. 0.6.0 opens none,
-	// and therefore never recovers from a switchover.
-	probes int
 	// makesSick indicates that the server takes no statement that writes, for long enough to fail three checks.
 	makesSick bool
 }
@@ -80,7 +77,7 @@ var faults = []fault{
 	{name: "disk-stall", outage: 23 * time.Second, duration: 25 * time.Second, rate: 2,
 		begin: (*faultServer).stallDisk, end: (*faultServer).resumeDisk},
 	{name: "failover-0s", duration: 20 * time.Second, rate: 2, network: "silent"},
-	{name: "read-only", outage: 20 * time.Second, duration: 24 * time.Second, rate: 2, isPostgresOnly: true, probes: 30, makesSick: true,
+	{name: "read-only", outage: 20 * time.Second, duration: 24 * time.Second, rate: 2, isPostgresOnly: true, makesSick: true,
 		begin: (*faultServer).forbidWrites, end: (*faultServer).allowWrites},
 	{name: "switchover-10s", outage: 10 * time.Second, duration: 15 * time.Second, rate: 2, makesSick: true,
 		begin: (*faultServer).reconnectReadOnly, end: (*faultServer).allowNewWriters},
@@ -132,8 +129,8 @@ func (c *cell) resumesLaterThan(other *cell) bool {
 
 func (c *cell) failsMoreThan(other *cell) bool { return c.Failed > other.Failed+failedNoise }
 
-// worseThan returns the measures in which c is worse than a release.
-func (c *cell) worseThan(release *cell, f fault) (measures []string) {
+// worseThan returns the measures in which c is worse than the release.
+func (c *cell) worseThan(release *cell) (measures []string) {
 	if c.resumesLaterThan(release) {
 		measures = append(measures, "resumed")
 	}
@@ -143,7 +140,7 @@ func (c *cell) worseThan(release *cell, f fault) (measures []string) {
 	if release.resumesLaterThan(c) || release.failsMoreThan(c) {
 		return measures // the release saves connections by not recovering
 	}
-	if c.Opened > release.Opened+f.probes+max(connectionsNoise, release.Opened/4) {
+	if c.Opened > release.Opened+max(connectionsNoise, release.Opened/4) {
 		measures = append(measures, "opened")
 	}
 	if c.held > release.held+max(connectionsNoise, release.held/4) {
@@ -171,7 +168,7 @@ func (c *cell) checkViolations(f fault) (found []string) {
 // violations applies the rules to a row.
 func (r faultRow) violations(f fault) (found []string) {
 	for _, c := range r {
-		if c.version.isChecked() { // it has more connections than the releases
+		if c.version.isChecked() { // it has more connections than the release
 			found = append(found, c.checkViolations(f)...)
 			isBetter := func(tree *cell) bool {
 				return tree.version.name == "tree" && (c.resumesLaterThan(tree) || c.failsMoreThan(tree))
@@ -182,10 +179,10 @@ func (r faultRow) violations(f fault) (found []string) {
 			continue
 		}
 		for _, release := range r {
-			if c.version.commit != "" || release.version.commit == "" {
+			if c.version.isRelease() || !release.version.isRelease() {
 				continue
 			}
-			if measures := c.worseThan(release, f); len(measures) > 0 {
+			if measures := c.worseThan(release); len(measures) > 0 {
 				found = append(found, fmt.Sprintf("%s is worse than %s in %v", c.version.name, release.version.name, measures))
 			}
 		}
@@ -238,7 +235,7 @@ func TestFaults(t *testing.T) {
 }
 
 // testFault measures a row again if it breaks the rule, because the machine may have paused a process.
-func testFault(t *testing.T, f fault, rows []faultRow, programs map[string]string) {
+func testFault(t *testing.T, f fault, rows []faultRow, programs map[bool]string) {
 	for range max(1, *attemptsMax) {
 		measureFault(t, f, slices.Concat(rows...), programs)
 		t.Log(formatRows(f, rows))

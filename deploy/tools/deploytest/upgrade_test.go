@@ -12,13 +12,26 @@ import (
 	"testing"
 )
 
-// firstChartCommit is the release 0.2.0, which has the first chart.
-const firstChartCommit = "340177b"
+// releasedChart returns a directory with the chart of the last release.
+func releasedChart(t *testing.T) string {
+	releases, err := os.ReadFile(filepath.Join(repository, "test/compat/releases.txt"))
+	check(t, err)
+	words := strings.Fields(string(releases))
+	dir, commit := t.TempDir(), words[len(words)-1]
+	must(t, exec.Command("sh", "-ec", `git -C "$0" archive "$1" | tar -xm -C "$2"`, repository, commit+":"+chartPath, dir))
+	return dir
+}
 
-// firstChart returns a directory with the first chart.
-func firstChart(t *testing.T) string {
-	dir := t.TempDir()
-	must(t, exec.Command("sh", "-ec", `git -C "$0" archive "$1" | tar -xm -C "$2"`, repository, firstChartCommit+":"+chartPath, dir))
+// chartWithSharedNodes returns the last release's chart, as it renders an installation whose servers
+// an earlier chart let share a node.
+func chartWithSharedNodes(t *testing.T) string {
+	const condition = `(include "berth.keepsSharedNodes" .)`
+	dir := releasedChart(t)
+	path := filepath.Join(dir, "templates/_pod.tpl")
+	template, err := os.ReadFile(path)
+	check(t, err)
+	wantText(t, string(template), condition)
+	check(t, os.WriteFile(path, []byte(strings.Replace(string(template), condition, "true", 1)), 0o644))
 	return dir
 }
 
@@ -26,7 +39,7 @@ func firstChart(t *testing.T) string {
 func TestChart_OldDefaults(t *testing.T) {
 	mixed := t.TempDir()
 	check(t, os.CopyFS(mixed, os.DirFS(chartDir())))
-	must(t, exec.Command("cp", filepath.Join(firstChart(t), "values.yaml"), mixed))
+	must(t, exec.Command("cp", filepath.Join(releasedChart(t), "values.yaml"), mixed))
 	for _, values := range []string{
 		"insecure=true",
 		"tls.certManager.issuerRef.name=ca,serviceMonitor.enabled=true",
@@ -39,19 +52,19 @@ func TestChart_OldDefaults(t *testing.T) {
 	}
 }
 
-// TestChart_Upgrade upgrades from the first chart, which let three servers share two nodes.
+// TestChart_Upgrade upgrades from the last release, with three servers that share two nodes.
 func TestChart_Upgrade(t *testing.T) {
 	startControlPlane(t)
 	addNodes(t, "node-1", "node-2")
 	r := newRelease(t)
 	createSecret, _, _ := strings.Cut(manual(t, "kubernetes.md", "Install")[0], "helm ")
 	must(t, r.shell(createSecret))
-	must(t, helmOf(firstChart(t), "install", "tls.secretName=berth-tls", patientValues))
+	must(t, helmOf(chartWithSharedNodes(t), "install", "tls.secretName=berth-tls", patientValues))
 	founders := r.settle(3)
 	background(t, r.client("shop", "host --name shop-1 --kinds cart"))
 
 	r.step("the upgrade leaves no pod pending")
-	wantText(t, must(t, helm("upgrade --reuse-values")), "Some servers share a node")
+	wantText(t, must(t, helm("upgrade --reuse-values", "podAnnotations.version=next")), "Some servers share a node")
 	wantReplaced(t, founders, r.settle(3))
 	r.wantHistory(2, "berth-0", "berth-1", "berth-2")
 

@@ -12,7 +12,7 @@ import (
 
 var (
 	openKeys    = flag.Int("keys", 10_000, "number of keys in the open loop")
-	openPercent = flag.Float64("percent", 40, "rate of the open loop, as a percentage of 0.7.0's rate on warm keys")
+	openPercent = flag.Float64("percent", 40, "rate of the open loop, as a percentage of the last release's rate on warm keys")
 )
 
 const (
@@ -73,11 +73,11 @@ func burst(l *openLoop) {
 // BenchmarkEvents sends writes at a fixed rate through each event. Unlike those of a closed loop,
 // these callers do not slow down with the service. Run it with -benchtime 1x.
 func BenchmarkEvents(b *testing.B) {
-	s := newSite(b, slowSyncs, *lease, release070)
+	s := newSite(b, slowSyncs, *lease)
 	warmRate := s.closedRate(b, baseline, warmKeys)
 	coldRate := s.closedRate(b, berthUpdate, newKeys)
 	rate := warmRate * *openPercent / 100
-	fmt.Printf("closed loops: %.0f/s on warm keys (v0.7.0), %.0f/s on new keys (update); open loop: %.0f/s\n", warmRate, coldRate, rate)
+	fmt.Printf("closed loops: %.0f/s on warm keys (last release), %.0f/s on new keys (update); open loop: %.0f/s\n", warmRate, coldRate, rate)
 	for _, v := range []variant{rowLock, production, berthUpdate, baseline} {
 		b.Run(v.name, func(b *testing.B) { runEvents(b, s.deploy(b, v), rate, events) })
 	}

@@ -50,7 +50,7 @@ type rolloutResult struct {
 
 // BenchmarkRollout replaces each process of a service under an open load. Run it with -benchtime 1x.
 func BenchmarkRollout(b *testing.B) {
-	s := newSite(b, slowSyncs, *lease, release0110)
+	s := newSite(b, slowSyncs, *lease)
 	rate := *rolloutRate
 	b.Run("steady", func(b *testing.B) { rate = compareRollouts(b, s, rate) })
 	b.Run("stall", func(b *testing.B) { measureStalls(b, s, rate) })

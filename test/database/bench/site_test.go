@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -41,19 +40,6 @@ const statelessSchema = `
 	CREATE TABLE documents (identity text COLLATE "C" PRIMARY KEY, value text);
 	CREATE TABLE counts (identity text COLLATE "C" PRIMARY KEY, count bigint, items text)`
 
-// release is an earlier version of berth, against which the application can be built.
-type release struct {
-	commit   string
-	module   string   // the directory of this module in that release
-	excluded []string // the application's files that it cannot build
-}
-
-var (
-	release070  = &release{"b74ae19b", "test/fence", []string{"current.go", "hints.go", "latest.go"}}
-	release090  = &release{"5da64c4f", "test/database", []string{"hints.go", "latest.go"}}
-	release0110 = &release{"65a50d6c", "test/database", nil}
-)
-
 type syncSpeed int
 
 const (
@@ -66,13 +52,13 @@ type site struct {
 	database string
 	db       *sql.DB
 	servers  []string
-	tlsFlags []string            // for all processes of berth; nil without TLS
-	programs map[*release]string // the paths of the application; nil stands for this tree
+	tlsFlags []string        // for all processes of berth; nil without TLS
+	programs map[bool]string // the paths of the application, by whether it has the last release's library
 }
 
-func newSite(b testing.TB, speed syncSpeed, lease time.Duration, releases ...*release) *site {
+func newSite(b testing.TB, speed syncSpeed, lease time.Duration) *site {
 	s := &site{}
-	s.build(b, releases) // first, because the builds need no slow disk
+	s.build(b) // first, because the builds need no slow disk
 	if speed == slowSyncs {
 		runtime.LockOSThread() // for ever
 		delayer, err := slowdisk.Start()
@@ -100,19 +86,15 @@ func newSite(b testing.TB, speed syncSpeed, lease time.Duration, releases ...*re
 	return s
 }
 
-func (s *site) build(b testing.TB, releases []*release) {
+func (s *site) build(b testing.TB) {
 	proctest.Binary(b)
 	program := proctest.RepoPath(".ci/cache/carts")
 	output(b, "go", "-C", "test/database", "build", "-buildvcs=false", "-o", program, "./bench/carts")
-	s.programs = map[*release]string{nil: program}
+	s.programs = map[bool]string{false: program, true: program + "-released"}
 
-	for _, r := range releases {
-		files, _ := filepath.Glob(proctest.RepoPath("test/database/bench/carts/*.go")) // the pattern is valid
-		files = slices.DeleteFunc(files, func(path string) bool { return slices.Contains(r.excluded, filepath.Base(path)) })
-		module := filepath.Join(output(b, ".ci/scripts/earlier-source", r.commit), r.module)
-		s.programs[r] = program + "-" + r.commit
-		output(b, append([]string{"go", "-C", module, "build", "-o", s.programs[r]}, files...)...)
-	}
+	files, _ := filepath.Glob(proctest.RepoPath("test/database/bench/carts/*.go")) // the pattern is valid
+	module := filepath.Join(output(b, ".ci/scripts/earlier-source"), "test/database")
+	output(b, append([]string{"go", "-C", module, "build", "-o", s.programs[true]}, files...)...)
 }
 
 // output runs a command in the root of the repository.

@@ -14,8 +14,8 @@ import (
 
 // compareWarmRates reports the medians of paired ratios: to the last release, and with TLS to without.
 func compareWarmRates(b *testing.B, s *site) {
-	released := variant{name: "v0.11.0", argument: "production", release: release0110}
-	releasedPlain := variant{name: "v0.11.0-plain", argument: "production", release: release0110, hasNoTLS: true}
+	released := releasedProduction
+	releasedPlain := variant{name: "released-plain", argument: "production", isReleased: true, hasNoTLS: true}
 	plain := variant{name: "plain", argument: "production", hasNoTLS: true}
 	var all []*measurement
 	for _, v := range []variant{production, plain, released, releasedPlain} {
@@ -27,7 +27,7 @@ func compareWarmRates(b *testing.B, s *site) {
 		for _, m := range shuffled(all...) {
 			rates[m.service.variant] = m.rate(b, 2**roundLength)
 		}
-		fmt.Printf("with and without TLS: %.0f/s and %.0f/s; 0.11.0: %.0f/s and %.0f/s\n",
+		fmt.Printf("with and without TLS: %.0f/s and %.0f/s; last release: %.0f/s and %.0f/s\n",
 			rates[production], rates[plain], rates[released], rates[releasedPlain])
 		for _, pair := range [][2]variant{{production, released}, {plain, releasedPlain}, {production, plain}} {
 			name := pair[0].name + "/" + pair[1].name

@@ -1,5 +1,3 @@
-//go:build !released
-
 package main
 
 import (
@@ -9,10 +7,6 @@ import (
 
 	"github.com/berth/berth/lookupclient/sqlstate"
 )
-
-// This file has what the releases in the table cannot build.
-
-func init() { checkSteadily = runHealthChecks }
 
 // runHealthChecks calls sqlstate.HealthCheck as a Service does, for as long as the writes last.
 func runHealthChecks(ctx context.Context, db, checks *sql.DB) (r checkResult) {

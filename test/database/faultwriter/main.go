@@ -1,13 +1,11 @@
 // Command faultwriter fills one cell of the table of database faults (../faults_test.go). It writes
-// through package sqlstate at a steady rate. With the build tag released, it uses only names that
-// berth 0.6.0 has, so that it builds against each release since.
+// through package sqlstate at a steady rate. It also builds against the last release.
 //
 // It prints a line when it is ready, begins when its standard input ends, and prints a result as JSON.
 package main
 
 import (
 	"context"
-	"database/sql"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -65,9 +63,6 @@ type checkResult struct {
 	LastFailure  time.Duration // when that check ended
 }
 
-// checkSteadily is nil with the build tag released.
-var checkSteadily func(ctx context.Context, db, checks *sql.DB) checkResult
-
 func main() {
 	flag.Parse()
 	if err := run(context.Background()); err != nil {
@@ -98,7 +93,7 @@ func run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		checking.Go(func() { checks = checkSteadily(ctx, state.db, own) })
+		checking.Go(func() { checks = runHealthChecks(ctx, state.db, own) })
 	}
 	r := summarize(writeSteadily(ctx, state.State))
 	checking.Wait()

@@ -3,8 +3,7 @@
 //	carts [FLAG]... VARIANT ADDRESS DATABASE [SERVER]...
 //
 // Each variant serves POST and GET at /KEY?ITEMS, and responds with the cart's count. The program
-// also builds against 0.11.0; without latest.go and hints.go, against 0.9.0; and without current.go
-// as well, against 0.7.0.
+// also builds against the last release.
 package main
 
 import (
@@ -47,6 +46,11 @@ var variants = map[string]func(process) error{
 	"one-statement": func(p process) error { return serveStateless(p, readCount, updateCount) },
 	"update":        serveUpdate,
 	"batch":         serveBatch,
+	"once":          serveOnce,
+	"production":    serveProduction,
+	"hints":         serveWithHints,
+	"memory":        serveFromMemory,
+	"hand-over":     serveWithHandOver,
 }
 
 func main() {

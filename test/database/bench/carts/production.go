@@ -6,19 +6,11 @@ import (
 	"database/sql"
 	"flag"
 	"net/http"
-	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/lookupclient/sqlstate"
 )
-
-// This file has the variants that 0.7.0 cannot build.
-
-func init() {
-	variants["production"] = serveProduction
-	variants["once"] = serveOnce
-}
 
 // serveOnce is serveBatch with a receipt for each write, and without reads. It makes up the
 // idempotency keys, so that all variants get the same requests.
@@ -77,12 +69,16 @@ func newProductionService(p process, limits lookupclient.Kind) (*service.Service
 	}
 	s := newService(p, limits, carts, write)
 	s.MaxInFlight = maxInFlight
-	s.HealthCheck = newHealthCheck(p.db, checks)
+	s.HealthCheck = sqlstate.HealthCheck(p.db, checks, sqlstate.Options{})
 	return s, nil
 }
 
-// newHealthCheck gives the releases without sqlstate.HealthCheck a check of the same cost. latest.go replaces it.
-var newHealthCheck = func(_, checks *sql.DB) func(context.Context) error {
-	checks.SetConnMaxLifetime(5 * time.Second)
-	return checks.PingContext
+// serveWithHints is serveProduction for a load balancer that learns the owners.
+func serveWithHints(p process) error {
+	s, err := newProductionService(p, lookupclient.Kind{MaxQueued: maxInFlight / 2})
+	if err != nil {
+		return err
+	}
+	s.OwnerHints = true
+	return s.Run(context.Background())
 }

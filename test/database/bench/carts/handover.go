@@ -2,27 +2,15 @@ package main
 
 import (
 	"context"
-	"database/sql"
 	"log"
 	"net/http"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/service"
-	"github.com/berth/berth/lookupclient/sqlstate"
 )
 
-// This file has what 0.10.0 cannot build.
-
 const handOver = 10 * time.Second
-
-func init() {
-	variants["memory"] = serveFromMemory
-	variants["hand-over"] = serveWithHandOver
-	newHealthCheck = func(db, checks *sql.DB) func(context.Context) error {
-		return sqlstate.HealthCheck(db, checks, sqlstate.Options{})
-	}
-}
 
 func serveWithHandOver(p process) error {
 	s, err := newProductionService(p, lookupclient.Kind{})
