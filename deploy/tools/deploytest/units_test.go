@@ -120,7 +120,7 @@ func (m *machine) addHostNames() {
 func (m *machine) configureTLS() {
 	m.addHostNames()
 	m.run(`sed -i -E 's/^# (tls-|advertise)/\1/' /etc/berth/berth.yaml
-		printf 'tls-crl: /etc/berth/ca.crl\nmember-ttl: 20s\n' >>/etc/berth/berth.yaml`)
+		echo 'member-ttl: 20s' >>/etc/berth/berth.yaml`)
 	m.run(manual(m.t, "security.md", "Enable TLS")[0])
 }
 
