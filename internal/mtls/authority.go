@@ -169,7 +169,7 @@ func (a *Authority) IssueProfile(name string, valid time.Duration, p Profile) (F
 	if err != nil {
 		return f, err
 	}
-	if err := a.archive(f.Cert); err != nil { // release 0.2.0 kept no copy of it
+	if err := a.archive(f.Cert); err != nil { // a CA of an early release has no copy of it
 		return f, err
 	}
 	if _, err := writePEM(f.Key, "PRIVATE KEY", private, 0o600, true); err != nil {

@@ -102,9 +102,6 @@ func (a *Agent) compareTrust(ctx context.Context, cluster apiv1.ClusterClient) {
 // weakerFlags returns the flags that differ from a server's settings, unless the difference can only
 // make the agent stricter.
 func (c *Config) weakerFlags(server map[string]string) (flags []string) {
-	if len(server) == 0 { // up to 0.4.0
-		return nil
-	}
 	if server["require-roles"] == "true" && c.RolesOptional {
 		flags = append(flags, "--require-roles")
 	}

@@ -65,7 +65,6 @@ func TestTrust_WeakerFlags(t *testing.T) {
 		want   string
 	}{
 		"equal":               {granting, server("true", "member=b", "client=a"), ""},
-		"older server":        {Config{}, nil, ""},
 		"no flags":            {Config{}, server("true"), ""},
 		"optional roles":      {Config{RolesOptional: true}, server("true"), "--require-roles"},
 		"more grants":         {granting, server("true", "client=a"), "--grant"},

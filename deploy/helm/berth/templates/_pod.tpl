@@ -30,11 +30,6 @@ topologySpreadConstraints:
 {{- define "berth.env" -}}
 {{- $defaults := include "berth.tlsVariables" . | fromYaml -}}
 {{- $_ := set $defaults "BERTH_SERVER" (printf "$(POD_NAME).%s:7420" (include "berth.domain" .)) -}}
-{{- /* A variable, because a server of 0.3.0 that restarts during an upgrade rejects unknown settings. */ -}}
-{{- $memory := ((.Values.resources).limits).memory -}}
-{{- if and $memory (not (hasKey (default dict .Values.config) "max-alarms")) -}}
-{{- $_ := set $defaults "BERTH_MAX_ALARMS" (div (include "berth.placementsFor" $memory) 10 | max 1) -}}
-{{- end -}}
 {{- range .Values.env }}{{ $_ := unset $defaults .name }}{{ end -}}
 - name: POD_NAME
   valueFrom:

@@ -83,11 +83,12 @@ grant: {{ toJson .Values.tls.grants }}
 {{- if and $memory (not (hasKey (default dict .Values.config) "max-placements")) }}
 max-placements: {{ include "berth.placementsFor" $memory }}
 {{- end }}
+{{- if and $memory (not (hasKey (default dict .Values.config) "max-alarms")) }}
+max-alarms: {{ div (include "berth.placementsFor" $memory) 10 | max 1 }}
+{{- end }}
 {{- $config := default dict .Values.config }}
 {{- if .Values.insecure }}{{ $config = omit $config "allowed-hosts" }}{{ end }}
 {{- range $key, $value := $config }}
-{{- /* Helm reads on and off as booleans, and servers of 0.2.0 accept only the words. */}}
-{{- if and (eq $key "read-leases") (kindIs "bool" $value) }}{{ $value = ternary "on" "off" $value }}{{ end }}
 {{- /* toYaml would write 50000000 as 5e+07. */}}
 {{ $key }}: {{ toJson $value }}
 {{- end }}
