@@ -94,7 +94,7 @@ func (m *machine) startUnits() {
 	t.Log("the agent and the reaper start without a cluster")
 	commands := manual(t, "deploy.md", "The agent under systemd")
 	issue, _, _ := strings.Cut(commands[0], "\n") // the rest needs a cluster
-	m.run(issue + "; berth certs revoke --refresh; mkdir tickets\n" + commands[1])
+	m.run(issue + "; mkdir tickets\n" + commands[1])
 	wantText(t, m.property(agentUnit, "StatusText"), "has not joined")
 	m.run(manual(t, "deploy.md", "The reaper under systemd")[0])
 	m.run(installCertificate + "systemctl enable --now berth")
