@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
@@ -188,6 +189,7 @@ func TestRolesRaftPort(t *testing.T) {
 				if mtls.Failed(err) == tt.want {
 					t.Errorf("require roles %t, %+v: %v", require, tt, err)
 				}
+				synctest.Wait() // only a host's first refusal is logged, and the peer can learn of it earlier
 			}
 			if c.Logged(`Raft port.*has role admin, but the Raft port needs role server`) != 1 {
 				t.Error("the refusal was not logged")
