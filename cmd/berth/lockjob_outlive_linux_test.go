@@ -40,6 +40,59 @@ func TestLockRun_LossLetsProgramFlush(t *testing.T) {
 	}
 }
 
+// The uploader is deeper in the tree than its producer, and must not take the producer's death for the end of the data.
+func TestLockRun_LossEndsNoInput(t *testing.T) {
+	const upload = `sh -c 'cat >/dev/null && echo half >published'; true`
+	for name, files := range map[string]struct{ produce, upload string }{
+		"no trap":          {"./work; true", upload},
+		"uploader's trap":  {"./work; true", "trap 'exit 1' TERM; " + upload},
+		"producer's trap":  {"trap 'exit 1' TERM; ./work >/dev/null & wait", upload},
+		"trap lacks exit":  {"trap : TERM; ./work; true", upload},
+		"traps everywhere": {"trap : TERM; ./work; true", "trap : TERM; " + upload},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			j := newLockJob(t, `exec berth lock run outer --ttl 2s --grace 2s sh -c 'sh produce | sh upload; echo next >published'`)
+			j.writeScript("produce", files.produce)
+			j.writeScript("upload", files.upload)
+			j.start()
+			j.await("the upload has begun", func() bool { return j.count("cat") == 2 }) // the other is berth's witness
+			j.broken.Store(true)
+			j.wantExclusion(cli.ExitLost)
+			if got := j.read("published"); got != "" {
+				t.Errorf("the job has published %q", got)
+			}
+		})
+	}
+}
+
+// A parent that waits for its worker must not cost the worker its SIGTERM.
+func TestLockRun_LossLetsWorkerFlush(t *testing.T) {
+	const worker = `trap "echo all >flushed; exit" TERM; ./work & wait`
+	for name, job := range map[string]string{
+		"a script waits in its trap":   `sh -c 'trap "wait; exit 1" TERM; sh saver & wait'`,
+		"a script defers its trap":     `sh -c 'trap "exit 1" TERM; sh saver; true'`,
+		"a program waits for its step": `sh -c 'cp /bin/sh program; exec ./program -c "trap : TERM; ./program saver; true"'`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			j := newLockJob(t, "exec berth lock run outer --ttl 2s --grace 4s "+job)
+			j.writeScript("saver", worker)
+			j.start().broken.Store(true)
+			j.wantExclusion(cli.ExitLost)
+			if j.read("flushed") == "" {
+				t.Error("the worker got no SIGTERM")
+			}
+		})
+	}
+}
+
+func (j *lockJob) writeScript(name, text string) {
+	if err := os.WriteFile(j.path(name), []byte(text+"\n"), 0o644); err != nil {
+		j.t.Fatal(err)
+	}
+}
+
 func TestLockRun_WaitsForBackgroundStep(t *testing.T) {
 	finish := func(j *lockJob) { _ = os.Remove(j.path("work")) }
 	for name, tt := range map[string]struct {
@@ -58,7 +111,7 @@ func TestLockRun_WaitsForBackgroundStep(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			j := newLockJob(t, `exec berth lock run outer --ttl 4s sh -c '
+			j := newLockJob(t, `exec berth lock run outer --quiet --ttl 4s sh -c '
 				setsid sleep 600 &
 				while [ -e work ]; do sleep 0.05; done &
 				echo $! >worker'`).start()

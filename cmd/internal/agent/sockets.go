@@ -31,7 +31,7 @@ func (r *run) checkExposure() error {
 		return nil
 	}
 	return fmt.Errorf("the service listens at %s, where clients can bypass the agent, call hooks and forge Berth-Epoch; "+
-		"let it listen only at %s, or set --insecure", address, r.upstream.Address)
+		"let it listen only at %s, or set --insecure (BERTH_INSECURE=true)", address, r.upstream.Address)
 }
 
 // checkWorkers returns an error if several processes could each have a copy of a key, under the same epoch.

@@ -36,9 +36,9 @@ command exits by itself, berth waits for its background processes, unless they h
 session, as after setsid. berth stops a job with SIGTERM, and with SIGKILL after --grace. The lock
 stays taken for that time.
 
-  The lock is lost    berth stops the job and exits with 5. A process gets SIGTERM only once its
-                      parent has exited. A lock is lost if it is broken, or if the cluster is
-                      unreachable for --ttl.
+  The lock is lost    berth stops the job and exits with 5. A shell script with a trap gets SIGTERM
+                      first, and is killed if its step outlasts half of --grace. A lock is lost if
+                      it is broken, or if the cluster is unreachable for --ttl.
   TERM, INT, HUP,     berth stops the job, then releases the lock. All processes get SIGTERM, except
   QUIT, ABRT, SEGV…   those that start later, such as the commands of a trap. So a script continues
                       after a trap that lacks exit, unless you set --no-new-commands. Repeating the
@@ -63,7 +63,7 @@ command, even without the dashes before it.`
 	r.flags.addTo(c, lookupclient.SessionTTLDefault)
 	c.Flags().DurationVar(&r.grace, "grace", 5*time.Second, "time between SIGTERM and SIGKILL when the job is stopped, at most 1m")
 	c.Flags().BoolVar(&r.noNewCommands, "no-new-commands", false,
-		"after a signal to berth, also send SIGTERM to the commands that the job starts, including those of a trap")
+		"also send SIGTERM to the commands that a stopped job starts, including those of a trap")
 	c.Flags().BoolVarP(&r.quiet, "quiet", "q", false, "print nothing if the lock is acquired, released or busy")
 	cli.IgnoreEnvironment(c.Flags(), "quiet") // scripts set BERTH_QUIET for berth place
 	c.Flags().IntVar(&r.conflictStatus, "conflict-exit-code", cli.ExitLost,
@@ -230,8 +230,9 @@ func (r *lockRunCmd) noteNewCommand() {
 }
 
 func (r *lockRunCmd) noteBackgroundSteps(pids string) {
+	// Even with --quiet, because a daemon would make every later run of a cron job skip silently.
 	if r.Printer.Format == output.Table { // programs parse a JSON error
-		r.logProgress("note: keeping the lock until the command's background processes exit%s; start a daemon with setsid", pids)
+		r.Logf("note: keeping the lock until the command's background processes exit%s; start a daemon with setsid", pids)
 	}
 }
 

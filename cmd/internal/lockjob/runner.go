@@ -47,7 +47,7 @@ type Runner struct {
 	Lock Lock
 	// Grace is the time between SIGTERM and SIGKILL.
 	Grace time.Duration
-	// NoNewCommands sends SIGTERM also to the processes that a job starts after a stop signal.
+	// NoNewCommands sends SIGTERM also to the processes that a job starts after its stop.
 	NoNewCommands bool
 	// OnNewCommand is called once, on its own goroutine, if such a process is spared.
 	OnNewCommand func()

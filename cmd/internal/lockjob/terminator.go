@@ -18,16 +18,14 @@ const reprieveMax = time.Second
 //	berth's group has had SIGTERM   in that group                    none: it would end the cleanup
 //	                                outside, older than the signal   at once
 //	                                outside, about as old            after the grace, with a reprieve
-//	the lock is lost                any                              once its parent has exited
+//	the lock is lost                a script with a trap             first, in a [trapPhase]
+//	                                any other                        after that phase, as below
 //	NoNewCommands                   any                              at once
 //	any other stop                  running at the stop              at once
 //
-// After a signal, parents and children get SIGTERM together, because a shell runs its trap only after
-// its current command has exited. The processes that start later are spared, because they may be the
-// cleanup.
-//
-// A lost lock must not make a step fail under a script that still runs. If its trap lacks exit, the script
-// would go on to publish what the step has left half done.
+// Parents and children get SIGTERM together, because a parent may wait for its children, and a pipeline's
+// reader must not outlive its writer. The processes that start later are spared, because they may be
+// the cleanup.
 //
 // Linux does not say when a signal was sent, and has start times only in steps of 10 ms. So a step
 // that began just before the signal looks like the first command of a trap. The late SIGTERM leaves
@@ -37,15 +35,16 @@ type terminator struct {
 	noticedAt       time.Time // at most signalLatency after the signal
 	groupTerminated bool
 
-	termination   *proctree.Termination // nil until the first call of signal
-	isParentFirst bool
-	sentLate      bool
-	isReprieved   bool // the late SIGTERM has a target
-	reported      bool // OnNewCommand has been called
+	traps       *trapPhase
+	termination *proctree.Termination // nil until the first call of signal after that phase
+	sentLate    bool
+	isReprieved bool // the late SIGTERM has a target
+	reported    bool // OnNewCommand has been called
 }
 
 func (r *Runner) newTerminator(ctx context.Context) *terminator {
 	t := &terminator{runner: r, noticedAt: time.Now()}
+	t.traps = newTrapPhase(t.noticedAt.Add(r.Grace/2), r.noteKilledScript)
 	t.groupTerminated = !r.NoNewCommands && r.groupWasTerminated(ctx)
 	return t
 }
@@ -68,11 +67,11 @@ func (r *Runner) groupWasTerminated(ctx context.Context) bool {
 func (t *terminator) signal(left []proctree.Process, lost bool) {
 	r := t.runner
 	if t.termination == nil {
-		t.isParentFirst = lost && !t.groupTerminated
+		if lost && !t.groupTerminated && !t.traps.advance(left) {
+			return
+		}
 		t.termination = t.chooseTargets(left)
-	}
-	if t.isParentFirst {
-		left = proctree.Roots(left)
+		t.termination.Skip(t.traps.signaled) // a second SIGTERM would run a trap again
 	}
 	t.termination.Signal(left)
 	if !t.reported && slices.ContainsFunc(left, t.termination.Spares) {
@@ -98,10 +97,19 @@ func (t *terminator) reprieves(left []proctree.Process, sinceGrace time.Duration
 
 func (t *terminator) chooseTargets(left []proctree.Process) *proctree.Termination {
 	switch {
-	case t.runner.NoNewCommands || t.isParentFirst:
+	case t.runner.NoNewCommands:
 		return proctree.NewFullTermination()
+	case slices.ContainsFunc(left, t.traps.hasSignaled): // its trap may already have started commands
+		return proctree.NewTermination(t.traps.withoutCleanup(left))
 	case t.groupTerminated:
 		return t.runner.job.NewGroupTermination(left, t.noticedAt.Add(-signalLatency))
 	}
 	return proctree.NewTreeTermination(left)
+}
+
+func (r *Runner) noteKilledScript(script proctree.Process) {
+	pid := formatPIDs(proctree.PIDs([]proctree.Process{script}))
+	// A blocked output must not delay the stop.
+	go r.Logf("note: killed a script%s whose step outlasted half of --grace, so its trap may not have finished; "+
+		"start such a step with & and wait, and let the trap stop it", pid)
 }

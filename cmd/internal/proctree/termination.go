@@ -1,6 +1,7 @@
 package proctree
 
 import (
+	"maps"
 	"slices"
 	"syscall"
 	"time"
@@ -62,6 +63,9 @@ func (t *Termination) Add(targets []Process) {
 	wasTarget := t.isTarget
 	t.isTarget = func(p Process) bool { return ids[p.ID] || wasTarget(p) }
 }
+
+// Skip records that some processes have already had their SIGTERM.
+func (t *Termination) Skip(ids map[ID]bool) { maps.Copy(t.sent, ids) }
 
 // Spares reports whether p gets no SIGTERM because it has started too late.
 func (t *Termination) Spares(p Process) bool { return !t.isTarget(p) && t.isNew(p) }

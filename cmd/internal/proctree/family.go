@@ -1,0 +1,20 @@
+package proctree
+
+import "slices"
+
+// Children returns the processes of a list whose parents are among the given ones.
+func Children(list []Process, parents ...Process) []Process {
+	pids := PIDs(parents)
+	return slices.DeleteFunc(slices.Clone(list), func(p Process) bool { return !slices.Contains(pids, p.parent) })
+}
+
+// Outside returns the processes of a list that are neither among the given ones, nor their descendants.
+func Outside(list, ancestors []Process) []Process {
+	rest := slices.Clone(list)
+	for len(ancestors) > 0 {
+		pids := PIDs(ancestors)
+		rest = slices.DeleteFunc(rest, func(p Process) bool { return slices.Contains(pids, p.pid) })
+		ancestors = Children(rest, ancestors...)
+	}
+	return rest
+}
