@@ -127,9 +127,12 @@ func TestInit_AddsServers(t *testing.T) {
 	d := newInitDir(t)
 	d.berth(0, strings.Fields("init s1.example"))
 	d.wantRejected(cli.ExitUsage, []string{"s1.example"}, "already has a certificate")
+	// This may also be a corrected first run, whose cluster does not exist.
+	d.wantRejected(cli.ExitUsage, []string{"s1.example", "s2.example"}, "already has a certificate for s1.example")
 	before := d.files()
 
-	d.berth(0, strings.Fields("init s1.example s2.example s1.other"), "joins the running cluster", "ssh s1.example sudo sed -i /expect:/d")
+	d.berth(0, strings.Fields("init s2.example s1.other"), "joins the running cluster", "ssh s1.example sudo sed -i /expect:/d",
+		"berth status --wait 1m --server s2.example:7420\n", "berth status --wait 1m --server s1.other:7420\n")
 	after := d.files()
 	for path, content := range before {
 		if after[path] != content && filepath.Base(path) != "contexts.yaml" {
@@ -162,7 +165,8 @@ func TestInit_KeepsCurrentContext(t *testing.T) {
 	d := newInitDir(t)
 	d.berth(0, strings.Fields("context set example --server old.example:7420"))
 	d.berth(0, strings.Fields("context use example"))
-	d.berth(0, strings.Fields("init s1.example"), "berth status --wait 1m --context example-2")
+	d.berth(0, strings.Fields("init s1.example"), "berth status --wait 1m --context example-2",
+		"a new cluster of 1 server", "warning: this cluster is separate")
 	d.berth(0, strings.Fields("context list"), "example    yes      old.example:7420")
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
 	"github.com/berth/berth/cmd/internal/cli"
@@ -26,8 +27,8 @@ the Debian package, or its user and units. The command contacts no machine, and 
 
 It also adds a context for the cluster, which becomes the current one unless you have one already.
 
-To add servers to the running cluster, run the command again in the same directory, with their hosts.
-It skips the hosts that have a certificate. To start over instead, use an empty directory.`
+To add servers to the running cluster, run the command again in the same directory, with only their
+hosts. In any other directory, it starts a new cluster.`
 	c.Example = `  berth init s1.example s2.example s3.example
   berth init s4.example s5.example`
 	return c
@@ -49,6 +50,7 @@ func runInit(a *cli.App, hosts []string) error {
 	if err != nil {
 		return err
 	}
+	knowsAnotherCluster := len(contexts.Contexts) > 0
 	var result initResult
 	err = plan.Write(func() (err error) {
 		result.Context, err = plan.SaveContext(contexts)
@@ -62,9 +64,13 @@ func runInit(a *cli.App, hosts []string) error {
 	if result.Context != "" && result.Context != contexts.Current {
 		status += " --context " + result.Context
 	}
-	result.Next = append(plan.StartCommands(), status)
+	result.Next = append(plan.StartCommands(), plan.CheckCommands(status)...)
 	for _, s := range plan.Added {
 		result.Archives = append(result.Archives, s.Archive())
+	}
+	if plan.IsNewCluster() && knowsAnotherCluster {
+		a.Warn("this cluster is separate from those of your other contexts; " +
+			"to add a server to one of them, run berth init in the directory of its first run instead")
 	}
 	warnOfOverrides(a, result.Context)
 	return a.Printer.Print(result, func(r *output.Rows) { printInit(r, plan, result) })
@@ -83,6 +89,7 @@ func warnOfOverrides(a *cli.App, name string) {
 
 func printInit(r *output.Rows, plan *setup.Plan, result initResult) {
 	if plan.IsNewCluster() {
+		r.Line("These files make a new cluster of %s:", english.Plural(len(plan.Added), "server", ""))
 		r.Row(setup.CertsDir+"/", "the CA and all certificates; keep ca.key secret")
 	}
 	for _, s := range plan.Added {

@@ -8,7 +8,6 @@ package setup
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/raftnode"
@@ -39,12 +38,13 @@ func NewPlan(arguments []string) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	hosts = slices.DeleteFunc(hosts, func(host string) bool { return slices.Contains(known, host) })
-	if len(hosts) == 0 {
+	// Skipping such a host would be a guess: the command may repeat a first run to correct another host.
+	if i := slices.IndexFunc(hosts, func(host string) bool { return slices.Contains(known, host) }); i >= 0 {
 		return nil, &cli.ExitError{
 			Status: cli.ExitUsage,
-			Err:    fmt.Errorf("%s already has a certificate for %s, so nothing was written", CertsDir, strings.Join(arguments, ", ")),
-			Hint:   "renew a certificate with berth certs NAME; for a new cluster, run berth init in an empty directory",
+			Err:    fmt.Errorf("%s already has a certificate for %s, so nothing was written", CertsDir, hosts[i]),
+			Hint: "to add servers to the running cluster, name only the new hosts; to renew a certificate, run berth certs NAME; " +
+				"to start over, run berth init in an empty directory",
 		}
 	}
 	if len(hosts) > raftnode.ServersMax {
@@ -73,6 +73,18 @@ func (p *Plan) StartCommands() (commands []string) {
 	if len(p.Existing) == 1 {
 		// With "expect: 1", that server would form a second cluster if it lost its disk.
 		commands = append(commands, fmt.Sprintf("ssh %s sudo sed -i /expect:/d %s", p.Existing[0].Host, settingsPath))
+	}
+	return commands
+}
+
+// CheckCommands returns the commands that wait until the added servers work. status is berth status
+// with the cluster's context.
+func (p *Plan) CheckCommands(status string) (commands []string) {
+	if p.IsNewCluster() {
+		return []string{status}
+	}
+	for _, address := range addresses(p.Added, grpcPort) { // the others are healthy without it
+		commands = append(commands, status+" --server "+address)
 	}
 	return commands
 }
