@@ -112,7 +112,7 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 			{"7421", "nothing", nil, handshakeBound, ""},
 			{"7421", "noise", randomBytes(64 << 10), 0, ""},
 			{"7421", "TLS", clientHello, 0, ""},
-			{"7421", "HTTP", []byte("GET / HTTP/1.1\r\nHost: s1\r\n\r\n"), 0, ""},
+			{"7421", "HTTP", []byte("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"), 0, ""},
 			{"7421", "HTTP/2", []byte(http2Preface), 0, ""},
 			{"7421", "another version", nodetest.Handshake(2, nodetest.KindRaft, good), 0, ""},
 			{"7421", "kind 0", nodetest.Handshake(1, 0, good), 0, ""},
@@ -139,7 +139,7 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 			{"7420", "nothing", nil, prefaceBound, ""},
 			{"7420", "noise", randomBytes(64 << 10), 0, ""},
 			{"7420", "TLS", clientHello, 0, ""},
-			{"7420", "HTTP", []byte("GET /v1/cluster HTTP/1.1\r\nHost: s1\r\n\r\n"), 0, ""},
+			{"7420", "HTTP", []byte("GET /v1/cluster HTTP/1.1\r\nHost: localhost\r\n\r\n"), 0, ""},
 			{"7420", "a handshake", nodetest.Handshake(1, nodetest.KindRaft, good), 0, ""},
 			{"7420", "half a preface", []byte(http2Preface[:9]), prefaceBound, ""},
 			{"7420", "a preface and silence", []byte(http2Preface), prefaceBound, ""},
@@ -154,12 +154,12 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 			{"7422", "a handshake", nodetest.Handshake(1, nodetest.KindRaft, good), headerBound, ""},
 			{"7422", "HTTP/2", []byte(http2Preface), 0, ""},
 			{"7422", "half a header", []byte("GET / HTT"), headerBound, ""},
-			{"7422", "an endless header", []byte("GET / HTTP/1.1\r\nHost: s1\r\nX: " + strings.Repeat("x", 1<<20)), headerBound, "431 Request Header Fields Too Large"},
-			{"7422", "a negative length", []byte("POST / HTTP/1.1\r\nHost: s1\r\nContent-Length: -1\r\n\r\n"), 0, "400 Bad Request"},
-			{"7422", "a huge length and silence", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nContent-Length: 9223372036854775807\r\n\r\n{"), 0, "413 Request Entity Too Large"},
-			{"7422", "an endless body", []byte("POST /livez HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n"), bodyBound, "408 Request Timeout"},
-			{"7422", "malformed chunks", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\nnonsense\r\n"), bodyBound, "400 Bad Request"},
-			{"7422", "a huge chunk", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\n7fffffffffffffff\r\n"), bodyBound, "408 Request Timeout"},
+			{"7422", "an endless header", []byte("GET / HTTP/1.1\r\nHost: localhost\r\nX: " + strings.Repeat("x", 1<<20)), headerBound, "431 Request Header Fields Too Large"},
+			{"7422", "a negative length", []byte("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: -1\r\n\r\n"), 0, "400 Bad Request"},
+			{"7422", "a huge length and silence", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9223372036854775807\r\n\r\n{"), 0, "413 Request Entity Too Large"},
+			{"7422", "an endless body", []byte("POST /livez HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n"), bodyBound, "408 Request Timeout"},
+			{"7422", "malformed chunks", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\nnonsense\r\n"), bodyBound, "400 Bad Request"},
+			{"7422", "a huge chunk", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n7fffffffffffffff\r\n"), bodyBound, "408 Request Timeout"},
 		} {
 			before := allocated()
 			reply, took, err := sendUntilClosed(t, c, l.Host+":"+tt.port, tt.bytes)
@@ -319,7 +319,7 @@ func TestClose_WithUnidentifiedConnections(t *testing.T) {
 		nodetest.AwaitReady(t, c, s)
 		var reading sync.WaitGroup
 		for port, b := range map[string][]byte{
-			"7420": []byte(http2Preface), "7421": []byte("BRTH\x01"), "7422": []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nContent-Length: 100\r\n\r\n{"),
+			"7420": []byte(http2Preface), "7421": []byte("BRTH\x01"), "7422": []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{"),
 		} {
 			for _, sent := range [][]byte{nil, b} {
 				conn, err := c.Network.Host("client").Dial(context.Background(), s.Host+":"+port)

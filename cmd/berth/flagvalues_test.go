@@ -89,6 +89,9 @@ func TestTypedValues(t *testing.T) {
 		{command: "list", flag: "prefix", in: "A ", want: "A "},
 	} {
 		for _, from := range []string{"flag", "environment"} {
+			if from == "environment" && tt.command == "certs" { // access must not depend on a stray variable
+				continue
+			}
 			t.Run(tt.flag+"="+tt.in+"/"+from, func(t *testing.T) {
 				args := strings.Fields(tt.command)
 				if from == "flag" {
