@@ -10,7 +10,7 @@ import (
 
 // trapPhase lets the scripts that have a trap react to a lost lock, before the rest of the job gets SIGTERM.
 //
-// Such a script survives SIGTERM. If its step were interrupted and its trap lacks exit, it would go on to
+// Such a script survives SIGTERM. If its step were interrupted and its trap lacks exit, it would continue, and
 // publish what the step has left half done. So only the script gets SIGTERM, and its steps keep running.
 // The other processes are suspended meanwhile. If they ran, they could take the script's exit for the end
 // of their input. If they died, its steps could make that mistake.
