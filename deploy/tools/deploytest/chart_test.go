@@ -48,10 +48,10 @@ func TestChart_Render(t *testing.T) {
 		{"resources.limits.memory=256M", "max-placements: 238281\n"},
 		{"resources.limits.memory=1e12", "max-placements: 50000000\n"},
 		{"resources=null", "-headless\"]\n    expect:"},
-		{"config.max-placements=7", "-headless\"]\n    max-placements: 7\n"},
+		{"config.max-placements=7", "-headless\"]\n    max-alarms: 300000\n    max-placements: 7\n"},
 		{"resources.limits.memory=3Gi", `max-alarms: 1500000`},
 		{"config.read-leases=false", `read-leases: false`},
-		{"config.max-alarms=7,env[0].name=BERTH_SERVER,env[0].value=mine", "fieldPath: metadata.name}\n            - name: BERTH_SERVER\n"},
+		{"env[0].name=BERTH_SERVER,env[0].value=mine", "fieldPath: metadata.name}\n            - name: BERTH_SERVER\n"},
 		{"spread.nodes=ScheduleAnyway", `{"podAntiAffinity":{"preferredDuring`},
 		{"affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey=rack", `[{"topologyKey":"rack"},{"labelSelector"`},
 	} {
