@@ -52,7 +52,7 @@ func TestDrain_IdleConnection(t *testing.T) {
 	}{
 		{"HTTP, nothing sent", "s1:7422", "", 0},
 		{"HTTP, half a header", "s1:7422", "GET /livez HT", time.Second},
-		{"HTTP, after a request", "s1:7422", "GET /livez HTTP/1.1\r\nHost: s1\r\n\r\nGET /", time.Second},
+		{"HTTP, after a request", "s1:7422", "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\nGET /", time.Second},
 		{"gRPC, nothing sent", "s1:7420", "", 0},
 		{"gRPC, half a preface", "s1:7420", "PRI * ", time.Second},
 		{"gRPC, no call", "s1:7420", http2.ClientPreface + emptySettings, time.Second},
@@ -102,7 +102,7 @@ func TestDrain_CallsFinish(t *testing.T) {
 			_, err := locks.AcquireLock(context.Background(), &apiv1.AcquireLockRequest{Name: "l", Holder: "second", Wait: durationpb.New(time.Second)})
 			waited <- err
 		}()
-		slow := idleConn(t, c, "s1:7422", "POST /v1/locks/other:acquire HTTP/1.1\r\nHost: s1\r\nContent-Length: 15\r\n\r\n")
+		slow := idleConn(t, c, "s1:7422", "POST /v1/locks/other:acquire HTTP/1.1\r\nHost: localhost\r\nContent-Length: 15\r\n\r\n")
 		defer slow.Close()
 		defer idleConn(t, c, "s1:7420", "").Close()
 		time.Sleep(100 * time.Millisecond)

@@ -33,7 +33,7 @@ func FuzzPaths(f *testing.F) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		if status, err := roundTrip(conn, "GET /readyz HTTP/1.1\r\nHost: s1\r\nConnection: close\r\n\r\n", "GET"); err == nil && status == http.StatusOK {
+		if status, err := roundTrip(conn, "GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", "GET"); err == nil && status == http.StatusOK {
 			break
 		}
 		if time.Now().After(deadline) {
@@ -59,7 +59,7 @@ func FuzzPaths(f *testing.F) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		status, err := roundTrip(conn, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: s1\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", method, path, len(body), body), method)
+		status, err := roundTrip(conn, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", method, path, len(body), body), method)
 		if err != nil || status >= 500 {
 			t.Errorf("%q %q %q: got %d, %v, want a status below 500", method, path, body, status, err)
 		}
