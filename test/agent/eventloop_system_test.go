@@ -3,9 +3,11 @@
 package agent
 
 import (
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"os"
 	"os/exec"
 	"sync"
 	"testing"
@@ -62,7 +64,10 @@ func startWithPriority(t *testing.T, a *proctest.Agent) {
 	}
 	a.Cmd.Args = append([]string{nice, "-n", "-20", a.Cmd.Path}, a.Cmd.Args[1:]...)
 	a.Cmd.Path = nice
+	// Linux may first share the CPU among sessions, and a nice value then counts only within its own.
+	a.Cmd.SysProcAttr.Setsid, a.Cmd.SysProcAttr.Setpgid = true, false
 	a.Start()
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", a.Cmd.Process.Pid), []byte("-20"), 0) // fails if it does not
 	a.AwaitReady()
 }
 
