@@ -8,7 +8,7 @@ bench: ## Benchmarks: run all benchmarks
 bench-agent: ## Benchmarks: compare berth agent with its last release, Go's reverse proxy and nginx, and measure 5,000 idle WebSockets: about four minutes, Linux
 	@$(INSTALL) nginx
 	$(GO) test -tags system -run '^$$' -bench Agent_Requests -benchtime 9x ./test/agent
-	$(GO) test -tags system -run '^$$' -bench Agent_IdleSockets -benchtime 1x ./test/agent
+	$(GO) test -tags system -run '^$$' -bench 'Agent_(IdleSockets|BusyEventLoop)' -benchtime 1x ./test/agent
 
 bench-app: databases ## Benchmarks: compare an application on berth with stateless services and the last release, also through deployments and overload: about 50 minutes, root, Linux
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench App -benchtime 9x -timeout 1h ./bench

@@ -3,12 +3,9 @@
 package agent
 
 import (
-	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"os"
-	"os/exec"
 	"sync"
 	"testing"
 	"time"
@@ -29,50 +26,28 @@ var eventLoops = map[string]proctest.Service{
 	},
 }
 
-// A busy event loop is slow to accept a connection, but gains nothing if the agent closes another.
-func TestAgent_KeepsConnectionsToBusyEventLoop(t *testing.T) {
-	t.Parallel()
+// BenchmarkAgent_BusyEventLoop counts the connections to real event loops. One for each caller is enough.
+//
+// It needs an idle machine: an event loop that waits for CPU time looks like a service without a free
+// thread, for which the agent must close connections. The tests of connpool check the rule in virtual time.
+func BenchmarkAgent_BusyEventLoop(b *testing.B) {
 	const callers, requestsOfCaller = 32, 60
 	for name, service := range eventLoops {
-		t.Run(name, func(t *testing.T) {
-			l := newAgentLab(t)
-			l.StartServers(1, "--member-ttl=5m")
-			a := l.NewAgent("a1", service, docRoute)
-			startWithPriority(t, a)
-			url := "http://" + a.Listen + "/docs/a"
-
-			// One for each caller is enough. The rest, and the further rounds, allow for a busy machine.
-			const want = 6 * callers
-			for range 3 {
-				got := countResponses(t, url, callers, requestsOfCaller)
-				t.Logf("%d connections for %d requests", got, callers*requestsOfCaller)
-				if got > 1 && got <= want {
-					return
-				}
+		b.Run(name, func(b *testing.B) {
+			l := newAgentLab(b)
+			l.StartServers(1)
+			a := l.StartAgents(1, service, docRoute)[0]
+			connections := 0
+			for b.Loop() {
+				connections += countResponses(b, "http://"+a.Listen+"/docs/a", callers, requestsOfCaller)
 			}
-			t.Errorf("no round had 2 to %d connections", want)
+			b.ReportMetric(float64(connections)/float64(b.N*callers), "connections/caller")
 		})
 	}
 }
 
-// startWithPriority gives an agent and its service the CPU before other tests. Otherwise those can stretch
-// a request's 1 ms until the event loop looks like a service that has no free thread.
-func startWithPriority(t *testing.T, a *proctest.Agent) {
-	nice, err := exec.LookPath("nice")
-	if err != nil {
-		t.Fatal(err)
-	}
-	a.Cmd.Args = append([]string{nice, "-n", "-20", a.Cmd.Path}, a.Cmd.Args[1:]...)
-	a.Cmd.Path = nice
-	// Linux may first share the CPU among sessions, and a nice value then counts only within its own.
-	a.Cmd.SysProcAttr.Setsid, a.Cmd.SysProcAttr.Setpgid = true, false
-	a.Start()
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", a.Cmd.Process.Pid), []byte("-20"), 0) // fails if it does not
-	a.AwaitReady()
-}
-
 // countResponses runs closed loops of GET requests, and returns how many different bodies they got.
-func countResponses(t *testing.T, url string, callers, requestsOfCaller int) int {
+func countResponses(t testing.TB, url string, callers, requestsOfCaller int) int {
 	client := &http.Client{Timeout: proctest.Timeout, Transport: &http.Transport{MaxIdleConnsPerHost: callers}}
 	defer client.CloseIdleConnections()
 	var mu sync.Mutex
