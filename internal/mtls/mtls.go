@@ -20,6 +20,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/berth/berth/internal/role"
 )
@@ -82,6 +83,8 @@ type Keys struct {
 	known    atomic.Pointer[knownLists] // the cache of knownLists
 	checking chan struct{}              // held while the files are checked
 	hung     atomic.Bool                // that check has timed out
+
+	checkBegan atomic.Pointer[time.Time] // nil unless a check is reading the files
 }
 
 // Open loads the files, and [AuthorityCRL] in the directory of the CA file whenever it exists. It

@@ -13,7 +13,14 @@ import (
 // a secrets volume that hangs, and a handshake must then continue with the loaded ones.
 const refreshTimeout = 500 * time.Millisecond
 
-var errUnresponsive = errors.New("the file system with the TLS files does not respond")
+// hangTime is how long a single check must last to show that the file system hangs. An overloaded
+// process can exceed refreshTimeout just by waiting for CPU time, or for the checks of other handshakes.
+const hangTime = 10 * time.Second
+
+var (
+	errUnresponsive = errors.New("the file system with the TLS files does not respond")
+	errNotReloaded  = errors.New("the TLS files were not reloaded in time; try again")
+)
 
 // fileState is the result of checking the files. It is immutable.
 type fileState struct {
@@ -64,7 +71,7 @@ func sameFile(a, b fs.FileInfo) bool {
 }
 
 // refresh checks the files and returns their state. If that takes longer than refreshTimeout, it
-// returns the previous credentials with an error. Later calls then do so immediately, until that
+// returns the previous state. Later calls then do so immediately, until that
 // check has finished.
 func (k *Keys) refresh(force bool) *fileState {
 	if !k.hung.Load() {
@@ -79,7 +86,11 @@ func (k *Keys) refresh(force bool) *fileState {
 		}
 	}
 	s := *k.state.Load()
-	s.err = &FileError{"Cert", k.files.Cert, errUnresponsive}
+	if began := k.checkBegan.Load(); began != nil && time.Since(*began) >= hangTime {
+		s.err = &FileError{"Cert", k.files.Cert, errUnresponsive}
+	} else if force {
+		s.err = &FileError{"Cert", k.files.Cert, errNotReloaded}
+	}
 	return &s
 }
 
@@ -89,7 +100,9 @@ func (k *Keys) checkUntil(timeout <-chan time.Time, force bool) *fileState {
 	result, abandoned := make(chan *fileState), make(chan struct{})
 	go func() {
 		previous := k.state.Load()
+		k.checkBegan.Store(new(time.Now()))
 		s := previous.check(k.files, k.crl, force)
+		k.checkBegan.Store(nil)
 		k.state.Store(s)
 		k.reportDropped(previous, s)
 		select {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -19,6 +20,10 @@ func TestKeys_FileSystemHangs(t *testing.T) {
 	if got := k.current().certificate; got != before {
 		t.Error("the loaded certificate was replaced")
 	}
+	for k.checkBegan.Load() == nil {
+		time.Sleep(time.Millisecond)
+	}
+	k.checkBegan.Store(new(time.Now().Add(-hangTime)))
 	if s := k.Status("s1.berth:1"); !errors.Is(s.Unloaded, errUnresponsive) || s.Invalid != nil {
 		t.Errorf("got %+v, want a valid certificate and unresponsive files", s)
 	}
@@ -27,11 +32,25 @@ func TestKeys_FileSystemHangs(t *testing.T) {
 	if err := errors.Join(err, os.Remove(k.files.CA), os.WriteFile(k.files.CA, ca, 0o600), fifo.Close()); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(time.Minute); k.Reload() != nil; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); k.ForceReload() != nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("after the file system has recovered: %v", k.Reload())
+			t.Fatalf("after the file system has recovered: %v", k.ForceReload())
 		}
 	}
+}
+
+// Under overload, a caller waits behind the checks of other handshakes, although each is quick.
+func TestKeys_OverloadIsNoFileProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := open(t, authority(t), "s1", "s1.berth")
+		k.checking <- struct{}{}
+		if s := k.Status("s1.berth:1"); s.Unloaded != nil {
+			t.Errorf("got %v, want no problem", s.Unloaded)
+		}
+		if err := k.ForceReload(); !errors.Is(err, errNotReloaded) {
+			t.Errorf("ForceReload: got %v, want %v", err, errNotReloaded)
+		}
+	})
 }
 
 func TestKeys_ForceReload(t *testing.T) {
