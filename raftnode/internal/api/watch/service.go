@@ -17,10 +17,9 @@ import (
 )
 
 const (
-	// watchersMax limits the watchers of one server. A stalled watcher holds up to 200 KiB: gRPC's
-	// send buffer and one pending message. A lower limit would not let every process of a large
-	// site watch.
-	watchersMax = 2048
+	// otherWatchersMax is how many watchers a server accepts besides one for each member, whose cache
+	// needs it. A stalled watcher holds up to 200 KiB: gRPC's send buffer and one pending message.
+	otherWatchersMax = 2048
 	// markInterval is the longest time between marks while the log advances, and idleMarkInterval
 	// while it does not.
 	markInterval     = time.Second
@@ -94,14 +93,15 @@ func (s *Service) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServ
 		return err
 	}
 	filter.caller = access.CallerOf(stream.Context())
-	defer s.count.Add(-1)
-	if s.count.Add(1) > watchersMax {
-		return apimsg.Errorf(apiv1.ReasonOverloaded, nil,
-			"cannot start a watch: this server already has the maximum of %d watchers", watchersMax)
-	}
 	source, err := s.config.Source()
 	if err != nil {
 		return err
+	}
+	defer s.count.Add(-1)
+	if limit := otherWatchersMax + source.View().Roster.Len(); s.count.Add(1) > int64(limit) {
+		return apimsg.Errorf(apiv1.ReasonOverloaded, nil,
+			"cannot start a watch: this server already has the maximum of %d watchers, which is %d more than there are members",
+			limit, otherWatchersMax)
 	}
 	w := &watcher{service: s, stream: stream, filter: filter, source: source, ring: source.Events(), types: filter.ringTypes()}
 	if err := w.start(stream.Context(), req); err != nil {

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/consensus/events"
+	"github.com/berth/berth/snapshot"
 )
 
 func reasonOf(err error) apiv1.Reason {
@@ -25,15 +27,39 @@ type noStream struct {
 
 func (noStream) Context() context.Context { return context.Background() }
 
-// A watch beyond the limit is rejected with a reason and does not change the count.
+// viewSource is a Source that has only a view.
+type viewSource struct {
+	Source
+	view *snapshot.View
+}
+
+func (s viewSource) View() *snapshot.View { return s.view }
+func (viewSource) Events() *events.Ring   { return &events.Ring{} }
+
+// Each member adds to the limit. A watch beyond it is rejected with a reason, and does not change the count.
 func TestWatch_Limit(t *testing.T) {
-	s := New(Config{})
-	s.count.Store(watchersMax)
+	const members = 3000
+	view := &snapshot.View{}
+	for i := range members {
+		view.Roster.Put(&placement.Member{ID: placement.MemberID(fmt.Sprint("m", i))})
+	}
+	errAdmitted := errors.New("admitted")
+	s := New(Config{
+		Source:   func() (Source, error) { return viewSource{view: view}, nil },
+		ReadView: func(context.Context) (*snapshot.View, error) { return nil, errAdmitted },
+	})
+
+	const limit = otherWatchersMax + members
+	s.count.Store(limit - 1)
+	if err := s.Watch(&apiv1.WatchRequest{}, noStream{}); err != errAdmitted {
+		t.Errorf("Watch at the limit = %v, want it admitted", err)
+	}
+	s.count.Store(limit)
 	if err := s.Watch(&apiv1.WatchRequest{}, noStream{}); reasonOf(err) != apiv1.ReasonOverloaded {
 		t.Errorf("Watch over the limit = %v, want OVERLOADED", err)
 	}
-	if got := s.Stats(); got.Watchers != watchersMax {
-		t.Errorf("got %d watchers, want %d", got.Watchers, watchersMax)
+	if got := s.Stats(); got.Watchers != limit {
+		t.Errorf("got %d watchers, want %d", got.Watchers, limit)
 	}
 }
 
