@@ -154,7 +154,8 @@ var reasons = []ReasonInfo{
 			"The error has the oldest available index.",
 		"Restart the list from its first page, or restart the watch with --snapshot."},
 	{ReasonTooStale, codes.Unavailable, true,
-		"The server's state is older than the request allows, and it cannot reach a leader to confirm that the state is current.",
+		"The server's state is older than the request allows, and it cannot reach a leader to confirm that the state is current. " +
+			"Or the server has just started, and has yet to apply its log.",
 		"The error has the age of the state. berth status shows the leader and the lag of each server.",
 		"Use another server, or relax --max-staleness or --min-index."},
 	{ReasonClusterMismatch, codes.FailedPrecondition, false,

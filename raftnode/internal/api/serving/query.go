@@ -37,8 +37,8 @@ func (s *Base) QueryView(ctx context.Context, q Query) (*snapshot.View, error) {
 	return nil, apimsg.Invalid("invalid level %d: must be LEASED, LEADER or STALE", q.GetLevel())
 }
 
-// StaleView returns the server's own state. It fails if the server has applied none, because every
-// identity would seem not to be placed. Its errors are API errors.
+// StaleView returns the server's own state. It fails if the server has applied none, or is replaying
+// its log, because identities would seem not to be placed. Its errors are API errors.
 func (s *Base) StaleView() (*snapshot.View, error) {
 	if s.Saved != nil {
 		return s.Saved, nil
@@ -46,6 +46,10 @@ func (s *Base) StaleView() (*snapshot.View, error) {
 	g, err := s.RequireGroup()
 	if err != nil {
 		return nil, err
+	}
+	if g.IsReplaying() {
+		return nil, apimsg.Errorf(apiv1.ReasonTooStale, nil,
+			"%s has just started, and has yet to apply its log; try again, or use another server", s.Backend.Self().Name)
 	}
 	if v := g.View(); v.Cluster.ID != "" {
 		return v, nil

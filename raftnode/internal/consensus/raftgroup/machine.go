@@ -129,7 +129,7 @@ func (m *machine) publish(v *snapshot.View, outputs []*fsm.Output, feed *Feed) {
 		feed.add(prev.Index, v, outputs)
 	}
 	for _, out := range outputs {
-		if m.onMember != nil && m.horizon.isNew(out.Index, out.Term) {
+		if m.horizon.isNew(out.Index, out.Term) && m.onMember != nil {
 			reportMembers(out, v, m.onMember)
 		}
 		m.fsm.Reuse(out) // the ring and the feed have copies, and proposers read only the results
