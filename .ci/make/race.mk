@@ -17,6 +17,7 @@ race race-build: RACED = $(filter $(CONCURRENT),$(filter-out $(ALONE),$(ALL)))
 
 # The tests that start whole clusters take most of the race run, and most races show in many of them.
 CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient/internal/integration lookupclient/lookuptest lookupclient/contract \
+	lookupclient/internal/integration/service lookupclient/internal/integration/httproute cmd/internal/agent test/stored test/fleet \
 	raftnode raftnode/raftnodetest raftnode/internal/api raftnode/internal/httpapi \
 	raftnode/internal/consensus/rafttransport raftnode/internal/consensus/raftgroup jepsen-lite/runner jepsen-lite/internal/sim)
 
