@@ -14,7 +14,6 @@ import (
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
 	"github.com/berth/berth/lookupclient/internal/detach"
 	"github.com/berth/berth/lookupclient/internal/outcome"
-	"github.com/berth/berth/lookupclient/internal/roundtrip"
 	"github.com/berth/berth/placement"
 )
 
@@ -34,14 +33,21 @@ var ErrNotWritten = outcome.ErrNotWritten
 // database. For other storage, build Claim and Write with package fence. Do not change or copy a State
 // after you have called Kind.
 type State[T any] struct {
-	// Claim records the epoch in the storage and reads the value, in one step. It is required, and
-	// follows the rules of [Kind.Activate]. It may return [ErrNoSuchIdentity].
+	// Store holds the values. Package sqlstate sets it. A State has either a Store, or Claim and Write:
+	// otherwise [Client.Join] returns [ErrInvalid].
+	Store Store[T]
+	// Claim records the epoch in the storage and reads the value, in one step. It follows the rules
+	// of [Kind.Activate]. It may return [ErrNoSuchIdentity].
 	Claim func(ctx context.Context, id placement.Identity, epoch placement.Epoch) (T, error)
-	// Write stores v, and must fail if the storage has recorded a larger epoch. It is required, and
-	// runs on its own goroutine.
+	// Write stores v, and must fail if the storage has recorded a larger epoch. It runs on its own
+	// goroutine.
 	// If it has certainly stored nothing, its error should wrap [ErrNotWritten]. The error of
 	// [fence.WriteSQL] or [fence.WritePgx] with ctx needs no wrapping, if Write stores nothing else.
 	Write func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v T) error
+	// Prepare, if not nil, completes a value after each load and write, and between the changes of a
+	// batch. Use it for what is not stored, such as the key, a cache or an empty map. It may get a value
+	// that it has already prepared.
+	Prepare func(id placement.Identity, v *T)
 	// WriteTimeout limits each write, even if Write ignores its context. That context is canceled up
 	// to 100ms earlier, so that Write can still return [ErrNotWritten]. A success after the
 	// cancellation counts as [ErrOutcomeUnknown]. Default: 10s.
@@ -50,17 +56,12 @@ type State[T any] struct {
 	// not store, such as unexported fields. The next owner still loads it without those. By default,
 	// each write resets them, and the member logs that once for each kind.
 	KeepWritten bool
-
-	// storage is nil unless package sqlstate has made the State. A load finds the storage without it,
-	// unless a wrapper of Claim drops its context.
-	storage *roundtrip.Storage[T]
 }
 
 // stateCell holds the value of one activation.
 type stateCell[T any] struct {
 	state   *State[T]
-	storage *roundtrip.Storage[T] // nil unless package sqlstate has loaded the value
-	value   atomic.Pointer[T]     // nil after a failed write
+	value   atomic.Pointer[T] // nil after a failed write
 	writing atomic.Bool
 	pending changeQueue[T]          // of State.Batch
 	nested  atomic.Pointer[request] // see nestedCall
@@ -92,6 +93,7 @@ var errStateUnknown = errors.New("a write has failed, so the state in memory may
 func (s *State[T]) Kind(k Kind) Kind {
 	next := k.Activate
 	k.Serial = true
+	k.state = s
 	k.Activate = func(ctx context.Context, a *Activation) error {
 		if err := s.load(ctx, a); err != nil || next == nil {
 			return err
@@ -102,17 +104,13 @@ func (s *State[T]) Kind(k Kind) Kind {
 }
 
 func (s *State[T]) load(ctx context.Context, a *Activation) error {
-	if s.Claim == nil || s.Write == nil {
-		return fmt.Errorf("%w: a State needs both Claim and Write", ErrInvalid)
-	}
-	if err := checkRange("WriteTimeout", s.WriteTimeout, kindTimeoutMin, time.Hour); err != nil {
+	if err := s.validate(); err != nil { // a test may call Activate without a member
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	if a.cell != nil {
 		return fmt.Errorf("%w: kind %s has more than one State", ErrInvalid, a.Identity.Kind)
 	}
-	ctx, foundStorage := roundtrip.Discover[T](ctx)
-	v, err := s.Claim(withLogger(ctx, a), a.Identity, a.Epoch)
+	v, err := s.store().Claim(withLogger(ctx, a), a.Identity, a.Epoch)
 	if errors.As(err, new(*fence.StaleError)) {
 		return fmt.Errorf("%w; %s", err, staleClaimRemedy)
 	}
@@ -120,7 +118,10 @@ func (s *State[T]) load(ctx context.Context, a *Activation) error {
 		return err
 	}
 	a.mayHaveDeadline = !reflect.ValueOf(&v).Elem().IsZero()
-	cell := &stateCell[T]{state: s, storage: cmp.Or(s.storage, foundStorage())}
+	if s.Prepare != nil {
+		s.Prepare(a.Identity, &v)
+	}
+	cell := &stateCell[T]{state: s}
 	cell.value.Store(&v)
 	a.cell = cell
 	return nil
@@ -249,11 +250,10 @@ func (c *stateCell[T]) commit(ctx context.Context, a *Activation, v T, intact bo
 	loaded, err := c.state.write(ctx, a, v)
 	switch {
 	case err == nil:
-		if loaded != nil {
-			v = c.valueToKeep(a, *current, v, *loaded)
-		}
-		stored = &v
-		return v, nil
+		kept := c.state.valueToKeep(a, v, loaded)
+		c.state.warnOfDroppedData(a, v, kept)
+		stored = &kept
+		return kept, nil
 	case !errors.Is(err, ErrNotWritten):
 		err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	case intact && !errors.As(err, new(*fence.StaleError)):
@@ -263,8 +263,8 @@ func (c *stateCell[T]) commit(ctx context.Context, a *Activation, v T, intact bo
 }
 
 // write calls Write with a context that only the timeout and the end of a can cancel. It returns
-// the value that the next owner will load, if the storage reports it.
-func (s *State[T]) write(ctx context.Context, a *Activation, v T) (loaded *T, err error) {
+// the value that the next owner will load.
+func (s *State[T]) write(ctx context.Context, a *Activation, v T) (loaded T, err error) {
 	lifetime := a.Context()
 	if a.state() == stateDeactivating {
 		lifetime = ctx // the activation's context is already canceled
@@ -278,11 +278,11 @@ func (s *State[T]) write(ctx context.Context, a *Activation, v T) (loaded *T, er
 
 	var writes outcome.Log
 	ctx = withLogger(outcome.WithLog(ctx, &writes), a)
-	return detach.Call(ctx, grace, func() (*T, error) {
-		err := s.Write(ctx, a.Identity, a.Epoch, v)
+	return detach.Call(ctx, grace, func() (T, error) {
+		loaded, err := s.store().Write(ctx, a.Identity, a.Epoch, v)
 		if writes.Explains(err) {
 			err = fmt.Errorf("%w: %w", ErrNotWritten, err)
 		}
-		return outcome.Stored(&writes, v), err
+		return loaded, err
 	})
 }

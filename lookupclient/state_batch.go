@@ -35,10 +35,6 @@ import (
 // Write gets the context values of one caller. As with Update, a canceled context does not withdraw
 // a change, and a graceful stop waits for it: see [Kind.StopTimeout].
 //
-// If Write wraps that of package sqlstate, each change may need a write of its own, and the member
-// logs that once. It can happen if T has unstored fields, interfaces, or JSON or text methods, such as a
-// uuid.UUID. A wrapper of Claim must pass its context on.
-//
 // The errors are those of Update. A change that fails or panics affects no other, and neither does one
 // whose value package sqlstate cannot store. If the write fails, each of its changes gets that error.
 // The error of a change that has seen one of those becomes [ErrNotWritten].

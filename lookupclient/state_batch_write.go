@@ -82,7 +82,7 @@ func (b *batch[T]) add(ctx context.Context, c *batchedChange[T], isLast bool) bo
 		return false
 	}
 
-	kept, encodedSize, ok := b.preview(c, before, after)
+	kept, encodedSize, ok := b.preview(c, after)
 	if ok {
 		c.value = kept
 		b.bytes += size + encodedSize
@@ -129,11 +129,18 @@ func (b *batch[T]) call(c *batchedChange[T], v *T) {
 	c.err = c.apply(v)
 }
 
-// preview applies Kind.HandlerTimeout to the application's JSON methods, which run in the turn.
-func (b *batch[T]) preview(c *batchedChange[T], before, after T) (kept T, size int, ok bool) {
-	timeout := startHandlerTimer(c.request)
+// preview returns the value that a write would keep, so that each change gets the value that it would
+// get from Update. ok is false if only a write can tell.
+func (b *batch[T]) preview(c *batchedChange[T], after T) (kept T, size int, ok bool) {
+	timeout := startHandlerTimer(c.request) // the application's JSON methods run in the turn
 	defer timeout.stop()
-	return b.cell.preview(b.activation, before, after)
+	defer func() { _ = recover() }() // the write repeats a panic of those
+	state := b.cell.state
+	stored, size, err := state.store().Preview(after)
+	if err != nil {
+		return kept, 0, false
+	}
+	return state.valueToKeep(b.activation, after, stored), size, true
 }
 
 // write stores the result of the changes so far, if there are any, and finishes them.

@@ -123,7 +123,7 @@ func (rs Receipts) prefixIn(other Receipts) Receipts {
 
 // checkReceiptsField rejects a field that JSON omits, with which each repetition would be applied.
 func checkReceiptsField[T any](field func(*T) *Receipts) error {
-	// A program whose Claim prepares each value need not support the zero value. It goes unchecked.
+	// A program that prepares each value need not support the zero value. It goes unchecked.
 	defer func() { _ = recover() }()
 	var v, loaded T
 	sample := Receipts{"sample"}

@@ -5,7 +5,6 @@ package database
 import (
 	"context"
 	"errors"
-	"log"
 	"strings"
 	"sync"
 	"testing"
@@ -15,7 +14,6 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/sqlstate"
-	"github.com/berth/berth/placement"
 )
 
 // cachedList relies on each write to reset its length.
@@ -27,49 +25,24 @@ type cachedList struct {
 // Each change of a batch gets the value that Update would give it, and a large one fails alone.
 func TestBatch_ChangesAreIndependent(t *testing.T) {
 	for name, setup := range map[string]batchSetup{
-		"as opened":               {sharesWrites: true},
-		"wrapped Write":           {wrapsWrite: true},
-		"Claim drops its context": {dropsContext: true, sharesWrites: true},
-		"rebuilt":                 {isRebuilt: true, sharesWrites: true},
-		"rebuilt, wrapped Write":  {isRebuilt: true, wrapsWrite: true},
-		"KeepWritten":             {wrapsWrite: true, keepsWritten: true},
-		"rebuilt, KeepWritten":    {isRebuilt: true, wrapsWrite: true, keepsWritten: true, sharesWrites: true},
+		"as opened":   {},
+		"wrapped":     {isWrapped: true},
+		"KeepWritten": {isWrapped: true, keepsWritten: true},
 	} {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, setup.run) })
 	}
 }
 
-// batchSetup is what a program does to the State of sqlstate, and whether Batch must then share writes.
-type batchSetup struct {
-	isRebuilt, wrapsWrite, dropsContext, keepsWritten bool
-	sharesWrites                                      bool
-}
-
-func (s batchSetup) apply(lists *lookupclient.State[cachedList]) *lookupclient.State[cachedList] {
-	claim, write := lists.Claim, lists.Write
-	if s.isRebuilt {
-		lists = &lookupclient.State[cachedList]{Claim: claim, Write: write}
-	}
-	if s.wrapsWrite {
-		lists.Write = func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v cachedList) error {
-			return write(ctx, id, epoch, v)
-		}
-	}
-	if s.dropsContext {
-		lists.Claim = func(_ context.Context, id placement.Identity, epoch placement.Epoch) (cachedList, error) {
-			return claim(context.Background(), id, epoch)
-		}
-	}
-	lists.KeepWritten = s.keepsWritten
-	return lists
-}
+// batchSetup is what a program does to the State of sqlstate.
+type batchSetup struct{ isWrapped, keepsWritten bool }
 
 func (s batchSetup) run(t *testing.T) {
-	var logged strings.Builder
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&logged) // a member without a logger uses the default
 	site := newSite(t, subject{driver: "sqlite"})
-	lists := s.apply(openWith[cachedList](t, site, sqlstate.Options{}))
+	lists := openWith[cachedList](t, site, sqlstate.Options{})
+	lists.KeepWritten = s.keepsWritten
+	if s.isWrapped {
+		lists.Store = wrappedStore[cachedList]{lists.Store, func(write func() error) error { return write() }}
+	}
 	c := lookuptest.Start(t, lookuptest.Config{Servers: 1})
 	kinds := map[string]lookupclient.Kind{"cart": lists.Kind(lookupclient.Kind{})}
 	h := &host{client: c.Client(), member: c.Join(lookupclient.MemberConfig{Name: "m", Kinds: kinds})}
@@ -100,12 +73,6 @@ func (s batchSetup) run(t *testing.T) {
 	})
 	requests.Wait()
 	check(t, err)
-	wantVersion, wantWarnings := "5", 1 // the claim uses one version
-	if s.sharesWrites {
-		wantVersion, wantWarnings = "3", 0
-	}
-	if got := strings.Count(logged.String(), "Batch writes each change alone"); got != wantWarnings {
-		t.Errorf("got %d warnings, want %d:\n%s", got, wantWarnings, &logged)
-	}
-	site.wantRows(t, "SELECT version, value FROM berth_state", wantVersion+` {"Items":["a","b","c","d"]}`)
+	// The claim uses one version, and the changes before and after the large one each share another.
+	site.wantRows(t, "SELECT version, value FROM berth_state WHERE identity = 'cart/1'", `3 {"Items":["a","b","c","d"]}`)
 }

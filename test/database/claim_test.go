@@ -50,7 +50,7 @@ func subjectDocument(t *testing.T, sub subject) document {
 	s := newSite(t, sub).start(t)
 	return document{
 		claim: func(token placement.Epoch) (string, error) {
-			items, err := s.Claim(t.Context(), cart(1), token)
+			items, err := direct(s).Claim(t.Context(), cart(1), token)
 			return strings.Join(items, " "), err
 		},
 		write: func(token placement.Epoch, body string) error { return write(t, s, 1, token, body) },

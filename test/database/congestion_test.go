@@ -36,7 +36,7 @@ func TestStore_LateStatementsRequeueInAPgxPool(t *testing.T) {
 	ctx := softDeadline{t.Context(), time.Now().Add(2 * time.Second)}
 	var writes sync.WaitGroup
 	for key := range statements {
-		writes.Go(func() { _ = s.Write(ctx, cart(key), 1, 1) }) // it fails, because nothing is claimed
+		writes.Go(func() { _ = direct(s).Write(ctx, cart(key), 1, 1) }) // it fails, because nothing is claimed
 	}
 	proctest.Await(t, "all statements to be late", func() bool {
 		return acquires.calls.Load() == statements && time.Now().After(ctx.at)

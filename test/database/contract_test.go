@@ -72,7 +72,7 @@ func claim(t *testing.T, s *state, key any, epoch placement.Epoch, want ...strin
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), claimTimeout)
 	defer cancel()
-	items, err := s.Claim(ctx, cart(key), epoch)
+	items, err := direct(s).Claim(ctx, cart(key), epoch)
 	got := strings.Join(items, " ")
 	if err != nil || !slices.Contains(want, got) {
 		t.Fatalf("claim %q under epoch %d: got %.80q, %v; want one of %.80q", cart(key).Key, epoch, got, err, want)
@@ -81,7 +81,7 @@ func claim(t *testing.T, s *state, key any, epoch placement.Epoch, want ...strin
 }
 
 func write(t *testing.T, s *state, key any, epoch placement.Epoch, items ...string) error {
-	return s.Write(t.Context(), cart(key), epoch, items)
+	return direct(s).Write(t.Context(), cart(key), epoch, items)
 }
 
 func testStaleOwner(t *testing.T, site *site) {
@@ -92,7 +92,7 @@ func testStaleOwner(t *testing.T, site *site) {
 	}
 	claim(t, next, 1, 8, "c")
 	for _, when := range []string{"after the claim", "after the value was deleted"} {
-		_, claimErr := previous.Claim(t.Context(), cart(1), 7)
+		_, claimErr := direct(previous).Claim(t.Context(), cart(1), 7)
 		if err := write(t, previous, 1, 7, "late"); !isStale(err) || !isStale(claimErr) {
 			t.Errorf("%s: the claim got %v and the write %v, want two StaleErrors", when, claimErr, err)
 		}
@@ -159,7 +159,7 @@ func testFirstStarts(t *testing.T, site *site) {
 	}
 	concurrently(t, epochs, func(t *testing.T, epoch placement.Epoch) {
 		s := site.start(t)
-		_, err := s.Claim(t.Context(), cart(1), epoch)
+		_, err := direct(s).Claim(t.Context(), cart(1), epoch)
 		if err == nil {
 			err = write(t, s, 1, epoch, fmt.Sprint(epoch))
 		}
@@ -246,10 +246,10 @@ func testLostMachine(t *testing.T, site *site) {
 	}
 	h := newHost(t, &state{
 		Claim: func(ctx context.Context, id placement.Identity, epoch placement.Epoch) ([]string, error) {
-			return states[id.Key].Claim(ctx, id, epoch)
+			return direct(states[id.Key]).Claim(ctx, id, epoch)
 		},
 		Write: func(ctx context.Context, id placement.Identity, epoch placement.Epoch, items []string) error {
-			return states[id.Key].Write(ctx, id, epoch, items)
+			return direct(states[id.Key]).Write(ctx, id, epoch, items)
 		},
 	})
 	var committed atomic.Int64

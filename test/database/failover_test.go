@@ -62,13 +62,13 @@ func testResumesAfterOneTimeout(t *testing.T, parent *site) {
 		defer cancel()
 		var writers sync.WaitGroup
 		for range l.writers {
-			writers.Go(func() { _ = s.Write(ctx, cart("locked"), 1, nil) })
+			writers.Go(func() { _ = direct(s).Write(ctx, cart("locked"), 1, nil) })
 		}
 		writers.Wait()
 
 		ctx, cancel = context.WithTimeout(t.Context(), 10*time.Second) // pgx by itself needs 15 s
 		defer cancel()
-		check(t, s.Write(ctx, cart(1), 7, []string{"a"}))
+		check(t, direct(s).Write(ctx, cart(1), 7, []string{"a"}))
 	})
 }
 

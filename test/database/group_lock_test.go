@@ -38,7 +38,7 @@ func TestGroupCommit_ContendedLock(t *testing.T) {
 	check(t, errors.Join(forAll(keys, func(key int) error {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		return s.Write(ctx, cart(key), 7, []string{"a"})
+		return direct(s).Write(ctx, cart(key), 7, []string{"a"})
 	})...))
 	site.wantRows(t, "SELECT count(DISTINCT xmin::text) < count(value) FROM berth_state", "true")
 }
@@ -57,7 +57,7 @@ func TestGroupCommit_WaitsOnOneConnection(t *testing.T) {
 
 	results := make(chan []error, 1)
 	go func() {
-		results <- forAll(keys, func(key int) error { return s.Write(t.Context(), cart(key), 7, []string{"a"}) })
+		results <- forAll(keys, func(key int) error { return direct(s).Write(t.Context(), cart(key), 7, []string{"a"}) })
 	}()
 	countWaiting := func() int {
 		return len(site.rows(t, "SELECT pid FROM pg_stat_activity WHERE "+holder+" = ANY (pg_blocking_pids(pid))"))
@@ -107,7 +107,7 @@ func testLeavesLastConnection(t *testing.T, openWithTwoConnections func(*machine
 	}
 
 	results := make(chan error, 2)
-	write := func(key int) { results <- s.Write(t.Context(), cart(key), 7, []string{"a"}) }
+	write := func(key int) { results <- direct(s).Write(t.Context(), cart(key), 7, []string{"a"}) }
 	go write(0)
 	proctest.Await(t, "the write that bypasses the groups", func() bool { return countWaiting() > 0 })
 	go write(1)

@@ -44,12 +44,12 @@ func onlyGroups(open func(*testing.T, *machine) *state) func(*testing.T, *machin
 		s := open(t, m)
 		var stuck sync.WaitGroup
 		stuck.Add(1)
-		go s.Claim(stuckContext{t.Context(), sync.OnceFunc(stuck.Done)}, cart("stuck"), 1)
+		go direct(s).Claim(stuckContext{t.Context(), sync.OnceFunc(stuck.Done)}, cart("stuck"), 1)
 		stuck.Wait()
 		// Claims and writes take turns. This write finds no row, but returns only after that claim's turn.
-		_ = s.Write(t.Context(), cart("stuck"), 1, nil)
+		_ = direct(s).Write(t.Context(), cart("stuck"), 1, nil)
 		stuck.Add(1)
-		go s.Write(stuckContext{t.Context(), sync.OnceFunc(stuck.Done)}, cart("stuck"), 1, nil)
+		go direct(s).Write(stuckContext{t.Context(), sync.OnceFunc(stuck.Done)}, cart("stuck"), 1, nil)
 		stuck.Wait()
 		return s
 	}
@@ -107,7 +107,7 @@ func forAll(n int, f func(key int) error) []error {
 func claimAll(t *testing.T, s *state, n int, epoch placement.Epoch, want func(key int) string) {
 	t.Helper()
 	check(t, errors.Join(forAll(n, func(key int) error {
-		items, err := s.Claim(t.Context(), cart(key), epoch)
+		items, err := direct(s).Claim(t.Context(), cart(key), epoch)
 		if got := strings.Join(items, " "); err == nil && got != want(key) {
 			return fmt.Errorf("key %d: got %.80q, want %.80q", key, got, want(key))
 		}
@@ -209,10 +209,10 @@ func testLockedRows(t *testing.T, site *site) {
 		callers.Go(func() {
 			var err error
 			if key >= keys/2 { // these meet the lock in a claim
-				_, err = s.Claim(ctx, cart(key), 8)
-				err = errors.Join(err, s.Write(ctx, cart(key), 8, []string{"a"}))
+				_, err = direct(s).Claim(ctx, cart(key), 8)
+				err = errors.Join(err, direct(s).Write(ctx, cart(key), 8, []string{"a"}))
 			} else {
-				err = s.Write(ctx, cart(key), 7, []string{"a"})
+				err = direct(s).Write(ctx, cart(key), 7, []string{"a"})
 			}
 			if err != nil {
 				t.Errorf("key %d: %v", key, err)
@@ -264,9 +264,9 @@ func testOpposingProcesses(t *testing.T, site *site) {
 		return errors.Join(forAll(keys, func(i int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			_, err := s.Claim(ctx, cart(order[i]), epoch)
+			_, err := direct(s).Claim(ctx, cart(order[i]), epoch)
 			if err == nil {
-				err = s.Write(ctx, cart(order[i]), epoch, []string{fmt.Sprint(epoch)})
+				err = direct(s).Write(ctx, cart(order[i]), epoch, []string{fmt.Sprint(epoch)})
 			}
 			if isStale(err) && int(epoch) < len(processes) {
 				return nil

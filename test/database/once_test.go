@@ -18,7 +18,6 @@ import (
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/sqlstate"
-	"github.com/berth/berth/placement"
 )
 
 // tickets is a value that numbers its sales.
@@ -51,13 +50,12 @@ type office struct {
 func newOffice(t *testing.T, site *site, options sqlstate.OnceOptions) *office {
 	o := &office{t: t, logs: make(logLines, 1000)}
 	o.tickets = openWith[tickets](t, site, sqlstate.Options{GroupCommit: strings.HasSuffix(site.name, "+groups")})
-	write := o.tickets.Write
-	o.tickets.Write = func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v tickets) error {
+	o.tickets.Store = wrappedStore[tickets]{o.tickets.Store, func(write func() error) error {
 		if fault := o.fault.Swap(nil); fault != nil {
-			return (*fault)(func() error { return write(ctx, id, epoch, v) })
+			return (*fault)(write)
 		}
-		return write(ctx, id, epoch, v)
-	}
+		return write()
+	}}
 	o.once = openOnce[string](t, site, o.tickets, options)
 	o.host = newLoggingHost(t, o.logs, map[string]lookupclient.Kind{"cart": o.tickets.Kind(lookupclient.Kind{QueueTimeout: time.Minute})})
 	return o

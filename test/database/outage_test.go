@@ -43,7 +43,7 @@ func fillPool(t *testing.T, site *site, m *machine, s *state, n int) {
 	results := make(chan error, n)
 	for range n {
 		go func() {
-			_, err := s.Claim(t.Context(), cart("locked"), 1)
+			_, err := direct(s).Claim(t.Context(), cart("locked"), 1)
 			results <- err
 		}()
 	}
@@ -58,7 +58,7 @@ func fillPool(t *testing.T, site *site, m *machine, s *state, n int) {
 func testStandbyDown(t *testing.T, site *site) {
 	healthy, m := site.start(t), site.machine(t)
 	m.source += "&synchronous_commit=on"
-	h := newHost(t, &state{Claim: healthy.Claim, Write: site.open(t, m).Write, WriteTimeout: shortTimeout})
+	h := newHost(t, &state{Claim: direct(healthy).Claim, Write: direct(site.open(t, m)).Write, WriteTimeout: shortTimeout})
 	_, err := h.add(t, 1, "a")
 	if !errors.Is(err, lookupclient.ErrOutcomeUnknown) && !errors.Is(err, lookupclient.ErrNotWritten) {
 		t.Errorf("got %v, want a failed write", err)
@@ -80,15 +80,15 @@ func testFailover(t *testing.T, site *site) {
 		proctest.Await(t, "a working connection", func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), shortTimeout)
 			defer cancel()
-			return mustEnd(t, func() error { return s.Write(ctx, cart(1), 7, []string{"a"}) }) == nil
+			return mustEnd(t, func() error { return direct(s).Write(ctx, cart(1), 7, []string{"a"}) }) == nil
 		})
 		m.failOver()
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		_ = mustEnd(t, func() (err error) { // it may get a new connection, and succeed
 			if round%2 == 0 {
-				return s.Write(ctx, cart(1), 7, []string{"a"})
+				return direct(s).Write(ctx, cart(1), 7, []string{"a"})
 			}
-			_, err = s.Claim(ctx, cart(1), 7)
+			_, err = direct(s).Claim(ctx, cart(1), 7)
 			return err
 		})
 		cancel()
@@ -143,7 +143,7 @@ func testRetryAfterTakeover(t *testing.T, site *site) {
 		if !bytes.Contains(packet, []byte("ambiguous")) {
 			return false
 		}
-		if _, err := next.Claim(t.Context(), cart(1), 8); err != nil {
+		if _, err := direct(next).Claim(t.Context(), cart(1), 8); err != nil {
 			t.Error(err)
 		}
 		return true

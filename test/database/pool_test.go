@@ -30,14 +30,14 @@ func openBusy(t testing.TB, db *sql.DB) (writeAll func()) {
 		check(t, err)
 	}
 	for key := range busyKeys {
-		_, err := states[key%len(states)].Claim(t.Context(), cart(key), 7)
+		_, err := direct(states[key%len(states)]).Claim(t.Context(), cart(key), 7)
 		check(t, err)
 	}
 	return func() {
 		var writers sync.WaitGroup
 		for key := range busyKeys {
 			writers.Go(func() {
-				if err := states[key%len(states)].Write(t.Context(), cart(key), 7, []string{"a"}); err != nil {
+				if err := direct(states[key%len(states)]).Write(t.Context(), cart(key), 7, []string{"a"}); err != nil {
 					t.Error(err)
 				}
 			})
@@ -162,7 +162,7 @@ func TestStore_QueuesInAFullPgxPool(t *testing.T) {
 	defer claims.Wait()
 	startClaims := func(ctx context.Context, keys ...int) {
 		for _, key := range keys {
-			claims.Go(func() { _, _ = s.Claim(ctx, cart(key), 1) })
+			claims.Go(func() { _, _ = direct(s).Claim(ctx, cart(key), 1) })
 		}
 	}
 
@@ -209,7 +209,7 @@ func TestStore_KeepsAConnectionBeingOpened(t *testing.T) {
 		timeOut := func() {
 			ctx, cancel := context.WithTimeout(t.Context(), shortTimeout)
 			defer cancel()
-			if s.Write(ctx, cart(1), 7, nil) == nil {
+			if direct(s).Write(ctx, cart(1), 7, nil) == nil {
 				t.Error("got a success, want a timeout")
 			}
 		}

@@ -80,7 +80,7 @@ func testRollback(t *testing.T, site *site) {
 	claim(t, releases[2], 1, 2, "a")
 	check(t, write(t, releases[2], 1, 2, "a", "b"))
 	for i, older := range releases[:2] {
-		if _, err := older.Claim(t.Context(), cart(1), placement.Epoch(3+i)); !errors.Is(err, sqlstate.ErrValue) || !strings.Contains(err.Error(), "schema 10") {
+		if _, err := direct(older).Claim(t.Context(), cart(1), placement.Epoch(3+i)); !errors.Is(err, sqlstate.ErrValue) || !strings.Contains(err.Error(), "schema 10") {
 			t.Errorf("got %v, want ErrValue with the schema", err)
 		}
 	}
@@ -128,20 +128,20 @@ func testMigrateAndList(t *testing.T, site *site) {
 	type oldShow struct{ Buyer string }
 	id := placement.Identity{Kind: "show", Key: "1"}
 	old := openWith[oldShow](t, site, sqlstate.Options{})
-	_, err := old.Claim(t.Context(), id, 7)
-	check(t, errors.Join(err, old.Write(t.Context(), id, 7, oldShow{"Zoë"})))
+	_, err := direct(old).Claim(t.Context(), id, 7)
+	check(t, errors.Join(err, direct(old).Write(t.Context(), id, 7, oldShow{"Zoë"})))
 	site.wantRows(t, manualBlock(t, "-- Values before"), "show/1")
 
 	shows, err := openShows(t.Context(), site.admin)
 	check(t, err)
-	show, err := shows.Claim(t.Context(), id, 8)
-	check(t, errors.Join(err, shows.Write(t.Context(), id, 8, show)))
+	show, err := direct(shows).Claim(t.Context(), id, 8)
+	check(t, errors.Join(err, direct(shows).Write(t.Context(), id, 8, show)))
 	site.wantRows(t, manualBlock(t, "-- Values before"))
 
 	site.exec(t, `INSERT INTO berth_state VALUES ('show/2', 1, 1, '{"Buyers":["v1:"]}'), ('show/3', 1, 1, NULL), ('cart/1', 1, 1, '1')`)
 	withNUL := placement.Identity{Kind: "show", Key: "4"}
-	_, err = shows.Claim(t.Context(), withNUL, 7)
-	check(t, errors.Join(err, shows.Write(t.Context(), withNUL, 7, Show{[]string{`\u0000`, "a\x00\x00", "\\\x00"}})))
+	_, err = direct(shows).Claim(t.Context(), withNUL, 7)
+	check(t, errors.Join(err, direct(shows).Write(t.Context(), withNUL, 7, Show{[]string{`\u0000`, "a\x00\x00", "\\\x00"}})))
 	titles := map[string]string{"pgx": "-- PostgreSQL", "postgres": "-- PostgreSQL", "mysql": "-- MySQL", "sqlite": "-- SQLite"}
 	site.wantRows(t, manualBlock(t, titles[site.driver]), "show/1 Zoë", "show/2 v1:", `show/4 \u0000`)
 }

@@ -152,7 +152,7 @@ func testLaggingReplica(t *testing.T, driverName string, startReplica func(*test
 	// The advice for a StaleError, to restore the cluster, would be wrong for an outdated load.
 	state, err := sqlstate.Open[tickets](t.Context(), split(isPlainSelect))
 	check(t, err)
-	if v, err := state.Claim(t.Context(), cart(1), fence.TokenMaxSQL); err == nil || isStale(err) {
+	if v, err := state.Store.Claim(t.Context(), cart(1), fence.TokenMaxSQL); err == nil || isStale(err) {
 		t.Errorf("a load from the replica: got %d sales, %v; want an error that is no StaleError", v.Sold, err)
 	}
 }

@@ -126,7 +126,7 @@ func testShape[T any](t *testing.T, lab *shapeLab, s shape) {
 				err = values.Set(ctx, a, v)
 			}
 			seen, getErr := values.Get(a)
-			loaded, claimErr := values.Claim(ctx, id, a.Epoch)
+			loaded, claimErr := direct(values).Claim(ctx, id, a.Epoch)
 			if err := errors.Join(err, getErr, claimErr); err != nil {
 				return err
 			}

@@ -47,9 +47,9 @@ func testKeys(t *testing.T, site *site) {
 		claim(t, s, key, 8, key+"\x00")
 	}
 	longest := placement.Identity{Kind: strings.Repeat("k", placement.KindBytesMax), Key: strings.Repeat("x", placement.KeyBytesMax)}
-	_, err := s.Claim(t.Context(), longest, math.MaxInt64)
+	_, err := direct(s).Claim(t.Context(), longest, math.MaxInt64)
 	check(t, err)
-	check(t, s.Write(t.Context(), longest, math.MaxInt64, nil))
+	check(t, direct(s).Write(t.Context(), longest, math.MaxInt64, nil))
 }
 
 func testValues(t *testing.T, site *site) {
@@ -71,7 +71,7 @@ func testInvalidRows(t *testing.T, site *site) {
 	claim(t, s, 1, 7, "")
 	for _, value := range []string{"", "{}", `["a"`, `["a"] x`, `["a", 1]`, "[]" + strings.Repeat(" ", sqlstate.ValueBytesMax)} {
 		site.exec(t, "UPDATE berth_state SET value = '"+value+"'")
-		if _, err := s.Claim(t.Context(), cart(1), 8); !errors.Is(err, sqlstate.ErrValue) {
+		if _, err := direct(s).Claim(t.Context(), cart(1), 8); !errors.Is(err, sqlstate.ErrValue) {
 			t.Errorf("%.20q: got %v, want ErrValue", value, err)
 		}
 		var after string
@@ -137,9 +137,9 @@ func roundTrip[T any](ctx context.Context, site *site, key int, v T) (T, error) 
 	if err != nil {
 		return v, err
 	}
-	_, err = s.Claim(ctx, cart(key), 7)
-	if err := errors.Join(err, s.Write(ctx, cart(key), 7, v)); err != nil {
+	_, err = direct(s).Claim(ctx, cart(key), 7)
+	if err := errors.Join(err, direct(s).Write(ctx, cart(key), 7, v)); err != nil {
 		return v, err
 	}
-	return s.Claim(ctx, cart(key), 8)
+	return direct(s).Claim(ctx, cart(key), 8)
 }

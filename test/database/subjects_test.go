@@ -25,6 +25,34 @@ import (
 
 type state = lookupclient.State[[]string]
 
+// direct returns a State whose Claim and Write call the storage of s, even if that is a Store.
+func direct[T any](s *lookupclient.State[T]) *lookupclient.State[T] {
+	if s.Store == nil {
+		return s
+	}
+	return &lookupclient.State[T]{
+		Claim: s.Store.Claim,
+		Write: func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v T) error {
+			_, err := s.Store.Write(ctx, id, epoch, v)
+			return err
+		},
+	}
+}
+
+// wrappedStore passes each write to around, which may call it.
+type wrappedStore[T any] struct {
+	lookupclient.Store[T]
+	around func(write func() error) error
+}
+
+func (s wrappedStore[T]) Write(ctx context.Context, id placement.Identity, epoch placement.Epoch, v T) (stored T, err error) {
+	err = s.around(func() (err error) {
+		stored, err = s.Store.Write(ctx, id, epoch, v)
+		return err
+	})
+	return stored, err
+}
+
 // subject is a way to store state that the manual teaches.
 type subject struct {
 	name, driver string

@@ -22,7 +22,7 @@ import (
 func load[T any](t *testing.T, db *sql.DB, options sqlstate.Options, kind string) (T, error) {
 	state, err := sqlstate.OpenWith[T](t.Context(), db, options)
 	must(t, err)
-	return state.Claim(t.Context(), placement.Identity{Kind: kind, Key: "7"}, fence.TokenMaxSQL)
+	return state.Store.Claim(t.Context(), placement.Identity{Kind: kind, Key: "7"}, fence.TokenMaxSQL)
 }
 
 func TestRows_Values(t *testing.T) {

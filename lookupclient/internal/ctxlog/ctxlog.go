@@ -1,5 +1,5 @@
 // Package ctxlog passes a member's logger to the Claim and Write functions of a State, whose
-// signatures have no room for it. Package sqlstate logs dropped fields with it, and package detach a
+// signatures have no room for it. Package sqlstate logs warnings with it, and package detach a
 // panic. If an application calls those functions itself, the records go to the default logger, because
 // neither may be discarded. The context of an activation has the logger too.
 package ctxlog

@@ -2,12 +2,12 @@ package integration_test
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
-	writes "github.com/berth/berth/lookupclient/internal/outcome"
 	"github.com/berth/berth/placement"
 )
 
@@ -20,15 +20,58 @@ func hostLogged(t *testing.T, kind lookupclient.Kind, f func(h *cartHost)) strin
 	return log.String()
 }
 
-func TestState_KeepWritten(t *testing.T) {
-	type tally struct{ Stored, unstored int }
-	for keep, want := range map[bool]struct{ unstored, warnings int }{false: {0, 1}, true: {3, 0}} {
-		s := &lookupclient.State[tally]{KeepWritten: keep}
-		s.Claim = func(context.Context, placement.Identity, placement.Epoch) (tally, error) { return tally{}, nil }
-		s.Write = func(ctx context.Context, _ placement.Identity, _ placement.Epoch, v tally) error {
-			writes.RecordStored(ctx, v, tally{Stored: v.Stored})
-			return nil
+type tally struct{ Stored, unstored int }
+
+// tallyStore stores only the exported field. No test calls its other methods.
+type tallyStore struct{ lookupclient.Store[tally] }
+
+func (tallyStore) Claim(context.Context, placement.Identity, placement.Epoch) (tally, error) {
+	return tally{}, nil
+}
+
+func (tallyStore) Write(_ context.Context, _ placement.Identity, _ placement.Epoch, v tally) (tally, error) {
+	return tally{Stored: v.Stored}, nil
+}
+
+// A program that wraps the functions of a State with a Store is told what to do instead.
+func TestState_WrappedFunctions(t *testing.T) {
+	const remedy = "replace a wrapper of Claim with State.Prepare"
+	opened := lookupclient.State[tally]{Store: tallyStore{}}
+	claim := func(ctx context.Context, id placement.Identity, epoch placement.Epoch) (tally, error) {
+		return opened.Claim(ctx, id, epoch)
+	}
+	write := func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v tally) error {
+		return opened.Write(ctx, id, epoch, v)
+	}
+	bubble(t, 1, func(t *testing.T, w *world) {
+		client := w.client("client")
+		join := func(s *lookupclient.State[tally]) (*lookupclient.Member, error) {
+			kinds := map[string]lookupclient.Kind{"cart": s.Kind(lookupclient.Kind{})}
+			return client.Join(t.Context(), lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: kinds})
 		}
+		for name, s := range map[string]*lookupclient.State[tally]{
+			"Claim":       {Store: opened.Store, Claim: claim},
+			"Write":       {Store: opened.Store, Write: write},
+			"a new State": {Claim: opened.Claim, Write: write},
+		} {
+			if _, err := join(s); !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), remedy) {
+				t.Errorf("%s: got %v, want ErrInvalid with the remedy", name, err)
+			}
+		}
+	})
+
+	defer func() {
+		if err, _ := recover().(error); err == nil || !strings.Contains(err.Error(), remedy) {
+			t.Errorf("a new State around both: got the panic %v, want the remedy", err)
+		}
+	}()
+	both := &lookupclient.State[tally]{Claim: claim, Write: write}
+	_ = both.Kind(lookupclient.Kind{}).Activate(t.Context(), &lookupclient.Activation{Epoch: 1})
+}
+
+func TestState_KeepWritten(t *testing.T) {
+	for keep, want := range map[bool]struct{ unstored, warnings int }{false: {0, 1}, true: {3, 0}} {
+		s := &lookupclient.State[tally]{Store: tallyStore{}, KeepWritten: keep}
 		var got tally
 		log := hostLogged(t, s.Kind(lookupclient.Kind{}), func(h *cartHost) {
 			for range 3 {

@@ -6,7 +6,6 @@ package outcome
 import (
 	"context"
 	"errors"
-	"reflect"
 	"sync"
 )
 
@@ -19,8 +18,6 @@ type Log struct {
 	mu        sync.Mutex
 	unsettled int   // writes that may have been applied
 	rejection error // of the last write that was not
-	// written and loaded point to a value, and to what a load returns for it. See RecordStored.
-	written, loaded any
 }
 
 type logKey struct{}
@@ -52,28 +49,4 @@ func (l *Log) Explains(err error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.unsettled == 0 && l.rejection != nil && errors.Is(err, l.rejection)
-}
-
-// RecordStored records in the log of ctx, if it has one, that a write of written has succeeded, and
-// that the next owner will load loaded. The two differ if the storage's encoding omits something.
-func RecordStored[T any](ctx context.Context, written, loaded T) {
-	if l, ok := ctx.Value(logKey{}).(*Log); ok {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.written, l.loaded = &written, &loaded
-	}
-}
-
-// Stored returns what the next owner will load after a write of v, or nil if the storage has not
-// recorded that. The result is also nil if v holds a function, because no such value equals itself.
-func Stored[T any](l *Log, v T) *T {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	loaded, ok := l.loaded.(*T)
-	// An application may wrap the storage's functions, and pass on another value, such as an
-	// encrypted one. Then the record does not apply to v.
-	if ok && reflect.DeepEqual(l.written, &v) {
-		return loaded
-	}
-	return nil
 }

@@ -1,8 +1,8 @@
 // Package roundtrip compares a value that a State has written with what JSON has made of it.
 //
 // Package sqlstate keeps the decoded value after a write, so that the owner has what the next owner
-// will load. This package finds the data that such a write drops, and restores the little that cannot
-// be a stale cache. It also tells State.Batch which types need decoding between two changes.
+// will load. This package finds the data that such a write drops, and the values and types that need
+// no decoding.
 package roundtrip
 
 import (
@@ -45,7 +45,7 @@ func implementsAny(t reflect.Type, interfaces ...reflect.Type) bool {
 }
 
 // plainness is how much of a type JSON stores.
-type plainness struct{ isOpaque, decodesItself, isPlain, isPlainExceptZones, isPredictable bool }
+type plainness struct{ isOpaque, isPlain, isPlainExceptZones, isPredictable bool }
 
 var plainnessOfType sync.Map
 
@@ -55,7 +55,6 @@ func plainnessOf(t reflect.Type) plainness {
 		isPlain := hasOnlyData(t, map[reflect.Type]bool{})
 		p = plainness{
 			isOpaque:           isOpaque(t),
-			decodesItself:      decodesItself(t),
 			isPlain:            isPlain,
 			isPlainExceptZones: hasOnlyData(t, map[reflect.Type]bool{timeType: true}),
 			isPredictable:      isPlain && hasSimpleShape(t, map[reflect.Type]bool{}),

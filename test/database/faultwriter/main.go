@@ -76,6 +76,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	state.useFunctions()
 	for key := range keys {
 		if _, err := state.Claim(ctx, identity(key), 1); err != nil {
 			return err

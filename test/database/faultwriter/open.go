@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
+	"reflect"
 
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -14,13 +15,32 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/sqlstate"
+	"github.com/berth/berth/placement"
 )
 
 // store is a State with access to its pool.
 type store struct {
-	*lookupclient.State[int]
-	db   *sql.DB // the pool, as a health check takes it
-	take func() (release func(), err error)
+	*lookupclient.State[int]         // see useFunctions
+	db                       *sql.DB // the pool, as a health check takes it
+	take                     func() (release func(), err error)
+}
+
+// useFunctions makes Claim and Write call the State's Store. It needs reflection, because this program is
+// also built with the last release, whose State has no such field.
+func (s *store) useFunctions() {
+	field := reflect.ValueOf(s.State).Elem().FieldByName("Store")
+	if !field.IsValid() {
+		return
+	}
+	inner := field.Interface().(interface {
+		Claim(context.Context, placement.Identity, placement.Epoch) (int, error)
+		Write(context.Context, placement.Identity, placement.Epoch, int) (int, error)
+	})
+	s.Claim = inner.Claim
+	s.Write = func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v int) error {
+		_, err := inner.Write(ctx, id, epoch, v)
+		return err
+	}
 }
 
 // fill leaves connections in the pool that have just been used, as a busy service has.

@@ -74,6 +74,24 @@ func (f *fault) strike(write func() error) error {
 	return err
 }
 
+// faultyStore lets the next fault strike a write.
+type faultyStore struct {
+	lookupclient.Store[account]
+	next *atomic.Pointer[fault]
+}
+
+func (s faultyStore) Write(ctx context.Context, id placement.Identity, epoch placement.Epoch, v account) (stored account, err error) {
+	f := s.next.Swap(nil)
+	if f == nil {
+		return s.Store.Write(ctx, id, epoch, v)
+	}
+	err = f.strike(func() (err error) {
+		stored, err = s.Store.Write(ctx, id, epoch, v)
+		return err
+	})
+	return stored, err
+}
+
 func serve(ctx context.Context, database, server, runDir string) error {
 	db, err := sql.Open("pgx", database)
 	if err != nil {
@@ -84,13 +102,7 @@ func serve(ctx context.Context, database, server, runDir string) error {
 		return err
 	}
 	var next atomic.Pointer[fault]
-	write := accounts.Write
-	accounts.Write = func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v account) error {
-		if f := next.Swap(nil); f != nil {
-			return f.strike(func() error { return write(ctx, id, epoch, v) })
-		}
-		return write(ctx, id, epoch, v)
-	}
+	accounts.Store = faultyStore{accounts.Store, &next}
 	payments, err := sqlstate.OpenOnce[int](ctx, db, accounts, func(v *account) *sqlstate.Receipts { return &v.Receipts })
 	if err != nil {
 		return err

@@ -45,24 +45,24 @@ func takeTurns(t *testing.T, sessions []*session) {
 		goEpoch := placement.Epoch(2*i + 1)
 		s = s.of(id.Kind + "/" + httproute.EscapeKey(id.Key)).under(uint64(goEpoch + 1))
 
-		if got, err := inGo.Claim(ctx, id, goEpoch); err != nil || !reflect.DeepEqual(got.Items, items) {
+		if got, err := inGo.Store.Claim(ctx, id, goEpoch); err != nil || !reflect.DeepEqual(got.Items, items) {
 			t.Fatalf("Go has loaded %v and %v, want %v", got.Items, err, items)
 		}
 		if i > 0 {
 			sessions[i-1].of(s.identity).under(uint64(goEpoch - 1)).add("lost").wantError(newerOwner)
 		}
 		items = append(items, fmt.Sprint("<Go 😀 ", i, ">"))
-		if err := inGo.Write(ctx, id, goEpoch, cart{items}); err != nil {
+		if _, err := inGo.Store.Write(ctx, id, goEpoch, cart{items}); err != nil {
 			t.Fatal(err)
 		}
 
 		items = append(items, driverNames[s.driver]+" é😀")
 		s.add(items[len(items)-1]).wantItems(items...)
-		if err := inGo.Write(ctx, id, goEpoch, cart{}); err == nil {
+		if _, err := inGo.Store.Write(ctx, id, goEpoch, cart{}); err == nil {
 			t.Fatalf("Go has written after the claim of %s", driverNames[s.driver])
 		}
 	}
-	if got, err := inGo.Claim(ctx, id, 100); err != nil || !reflect.DeepEqual(got.Items, items) {
+	if got, err := inGo.Store.Claim(ctx, id, 100); err != nil || !reflect.DeepEqual(got.Items, items) {
 		t.Errorf("Go has loaded %v and %v, want %v", got.Items, err, items)
 	}
 }

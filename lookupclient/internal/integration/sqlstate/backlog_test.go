@@ -41,7 +41,7 @@ func TestBacklog_LoadsDoNotStarveWrites(t *testing.T) {
 		time.Sleep(205 * time.Millisecond)
 
 		before := server.statements.Load()
-		if err := carts.Write(t.Context(), placement.Identity{Kind: "cart", Key: "running"}, 1, 1); err != nil {
+		if _, err := carts.Store.Write(t.Context(), placement.Identity{Kind: "cart", Key: "running"}, 1, 1); err != nil {
 			t.Fatal(err)
 		}
 		const serverConnections = 16 // as Open documents

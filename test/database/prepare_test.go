@@ -16,28 +16,37 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// lobby has a field with text methods, but no cache.
+// lobby has a field with text methods, and two that JSON may not restore.
 type lobby struct {
 	Server  netip.Addr
 	Opened  time.Time
 	Players map[int]bool `json:",omitempty"`
+	key     string
 }
 
-// A helper that counts writes returns a new State, as it could in release 0.7.0.
-func TestRebuiltState_KeepsEmptyMapsAndSharesWrites(t *testing.T) {
+// Each change gets a prepared value, and a wrapper of the Store does not keep them from sharing a write.
+func TestState_PrepareWithAWrappedStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		opened := openWith[lobby](t, newSite(t, subject{driver: "sqlite"}), sqlstate.Options{})
+		lobbies := openWith[lobby](t, newSite(t, subject{driver: "sqlite"}), sqlstate.Options{})
 		writes := 0
-		lobbies := &lookupclient.State[lobby]{Claim: opened.Claim}
-		lobbies.Write = func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v lobby) error {
+		lobbies.Store = wrappedStore[lobby]{lobbies.Store, func(write func() error) error {
 			writes++
-			return opened.Write(ctx, id, epoch, v)
+			return write()
+		}}
+		lobbies.Prepare = func(id placement.Identity, v *lobby) {
+			v.key = id.Key
+			if v.Players == nil {
+				v.Players = map[int]bool{}
+			}
 		}
 		c := lookuptest.Start(t, lookuptest.Config{Servers: 1})
 		kinds := map[string]lookupclient.Kind{"cart": lobbies.Kind(lookupclient.Kind{})}
 		h := &host{client: c.Client(), member: c.Join(lookupclient.MemberConfig{Name: "m", Kinds: kinds})}
 		reopen := func(ctx context.Context, a *lookupclient.Activation) error {
 			_, err := lobbies.Batch(ctx, a, func(v *lobby) error {
+				if v.key != "1" {
+					t.Errorf("a change got the key %q, want 1", v.key)
+				}
 				*v = lobby{Server: netip.IPv6Loopback(), Opened: time.Now(), Players: map[int]bool{1: true}}
 				return nil
 			})

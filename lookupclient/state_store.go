@@ -1,0 +1,98 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"time"
+
+	"github.com/berth/berth/lookupclient/internal/roundtrip"
+	"github.com/berth/berth/placement"
+)
+
+// Store holds the values of a [State], and reports what it has stored. Package sqlstate provides one.
+// To trace or alter its calls, embed it in your own type, and assign that to [State.Store].
+type Store[T any] interface {
+	// Claim follows the rules of [State.Claim].
+	Claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (T, error)
+	// Write follows the rules of [State.Write]. It also returns the value that Claim would now return,
+	// which the State keeps, so that a move changes nothing.
+	Write(ctx context.Context, id placement.Identity, epoch placement.Epoch, v T) (stored T, err error)
+	// Preview returns what Write would return for v, and its size in bytes, without any I/O.
+	// [State.Batch] calls it between two changes. After an error, that change gets its own write.
+	Preview(v T) (stored T, size int, err error)
+}
+
+// anyState is what a member needs of a State of any type.
+type anyState interface {
+	validate() error
+}
+
+// wrapperRemedy is for a program that expects functions in a State of package sqlstate.
+const wrapperRemedy = "a State of sqlstate has a Store, and no Claim or Write: " +
+	"replace a wrapper of Claim with State.Prepare, and one of Write with a Store that embeds State.Store"
+
+func (s *State[T]) validate() error {
+	switch {
+	case s.Store != nil && (s.Claim != nil || s.Write != nil):
+		return errors.New("the State has both a Store and Claim or Write; " + wrapperRemedy)
+	case s.Store == nil && (s.Claim == nil || s.Write == nil):
+		return errors.New("the State needs a Store, or both Claim and Write; " + wrapperRemedy)
+	}
+	return checkRange("WriteTimeout", s.WriteTimeout, kindTimeoutMin, time.Hour)
+}
+
+// store returns the Store of a valid State.
+func (s *State[T]) store() Store[T] {
+	if s.Store != nil {
+		return s.Store
+	}
+	return funcStore[T]{s}
+}
+
+// funcStore is the Store of a State that has Claim and Write. Those store a value as it is.
+type funcStore[T any] struct{ state *State[T] }
+
+func (f funcStore[T]) Claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (T, error) {
+	defer func() {
+		// Claim may call the nil Claim of another State, which validate cannot see.
+		switch p := recover().(type) {
+		case nil:
+		case runtime.Error:
+			panic(fmt.Errorf("%w (%s)", p, wrapperRemedy))
+		default:
+			panic(p)
+		}
+	}()
+	return f.state.Claim(ctx, id, epoch)
+}
+
+func (f funcStore[T]) Write(ctx context.Context, id placement.Identity, epoch placement.Epoch, v T) (T, error) {
+	return v, f.state.Write(ctx, id, epoch, v)
+}
+
+func (funcStore[T]) Preview(v T) (stored T, size int, err error) { return v, 0, nil }
+
+// valueToKeep returns the value after a write or a preview of written, which the store holds as stored.
+func (s *State[T]) valueToKeep(a *Activation, written, stored T) T {
+	if s.KeepWritten {
+		stored = written
+	}
+	if s.Prepare != nil {
+		s.Prepare(a.Identity, &stored)
+	}
+	return stored
+}
+
+// warnOfDroppedData logs what written has and kept lacks, once for each kind.
+func (s *State[T]) warnOfDroppedData(a *Activation, written, kept T) {
+	keepsAll := s.Store == nil || s.KeepWritten
+	if keepsAll || a.kind.warnedOfDroppedData.Load() {
+		return
+	}
+	if path, found := roundtrip.Dropped(written, kept); found && !a.kind.warnedOfDroppedData.Swap(true) {
+		const message = "a write has dropped data that JSON does not store; to keep it in memory, set State.KeepWritten"
+		a.host().logger().Warn(message, "kind", a.Identity.Kind, "identity", a.Identity.String(), "data", path)
+	}
+}
