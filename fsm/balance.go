@@ -224,7 +224,7 @@ func (b *Balance) collectMovable(kinds []string) map[string][]placement.OwnedIde
 	for p := range b.view.Placements() {
 		kind, e := p.Identity.Kind, &p.Entry
 		list, wanted := movable[kind]
-		if !wanted || e.Phase != placement.Settled || e.Draining {
+		if !wanted || !e.MayRebalance() {
 			continue
 		}
 		if m := b.byKind[kind].member(e.Owner); m != nil && m.Owned > m.Share {

@@ -221,6 +221,7 @@ func (c *Drain) append(b []byte) []byte {
 func (c *Place) append(b []byte) []byte {
 	b = appendText(appendIdentity(b, c.Identity), 3, string(c.Near.Member))
 	b = appendText(appendText(appendText(b, 4, c.Near.Label.Name), 5, c.Near.Label.Value), 6, string(c.Moving))
+	b = appendFixed(b, 7, uint64(c.On))
 	return appendBool(appendBool(b, 50, c.Keep), 51, c.IfKept)
 }
 

@@ -45,7 +45,7 @@ func message(c Command) *commandpb.Command {
 	case *Place:
 		m.Body = &commandpb.Command_Place{Place: &commandpb.Place{
 			Kind: b.Identity.Kind, Key: b.Identity.Key, NearMember: string(b.Near.Member), NearLabel: b.Near.Label.Name, NearValue: b.Near.Label.Value, Moving: string(b.Moving),
-			Keep: b.Keep, IfKept: b.IfKept,
+			Keep: b.Keep, IfKept: b.IfKept, On: uint64(b.On),
 		}}
 	case *Confirm:
 		m.Body = &commandpb.Command_Confirm{Confirm: &commandpb.Confirm{Kind: b.Identity.Kind, Key: b.Identity.Key, Incarnation: uint64(b.Incarnation), Epoch: uint64(b.Epoch)}}
@@ -192,7 +192,7 @@ func TestEncode_IsProtobuf(t *testing.T) {
 	commands = append(commands, Command{Body: &SetKind{Kind: "cart", Settings: placement.KindSettings{RebalanceBy: placement.RebalanceByRequests}}})
 	owner := AlarmOwner{cart1, 7, 8}
 	commands = append(commands, Command{Body: &SetAlarm{owner, 1, 2}}, Command{Body: &EndAlarm{owner, 3, 4}}, Command{Body: &ClearAlarm{cart1}})
-	commands = append(commands, Command{Body: &Place{Identity: cart1}, Displaced: true})
+	commands = append(commands, Command{Body: &Place{Identity: cart1}, Displaced: true}, Command{Body: &Place{Identity: cart1, On: 9}})
 	commands = append(commands, Command{Body: &AwaitMembers{"cart"}}, Command{Body: &Place{Identity: cart1}, Prefer: 9})
 	commands = append(commands, Command{Body: &Place{Identity: cart1}, Prefer: 9, Offer: Offer{9, 1 << 40, placement.ReasonLocal, true}})
 	for range 500 {
@@ -326,6 +326,7 @@ func TestEncode_RejectsInvalid(t *testing.T) {
 		&RegisterServer{long}, &RegisterServer{snapshot.Server{Name: "s", Incarnation: "i\xff"}}, &RegisterServer{snapshot.Server{Name: "s", Incarnation: "i", RaftAddress: "h\xf6st:1"}},
 		&RegisterServer{snapshot.Server{Name: "s", Incarnation: "i", GRPCAddress: "h\xf6st:1"}}, &RegisterServer{snapshot.Server{Name: "s", Incarnation: "i", HTTPAddress: "h\xf6st:1"}},
 		&RegisterServer{snapshot.Server{Name: "s", Incarnation: "i", Version: "v\xff"}}, &RemoveServer{}, &RemoveServer{"a/b"}, &Place{Identity: id, Near: placement.Near{Member: "a b"}}, &Place{Identity: id, Moving: "a b"},
+		&Place{Identity: id, On: 9, Keep: true}, &Place{Identity: id, On: 9, IfKept: true}, &Place{Identity: id, On: 9, Moving: "m1"},
 		&Place{Identity: id, Near: placement.Near{Label: placement.Label{Value: "a"}}}, &SetKind{}, &SetKind{Kind: "cart"}, &SetKind{Kind: "a/b", Settings: placement.KindSettings{Attempts: 1}},
 		&SetKind{Kind: "cart", Settings: placement.KindSettings{Settle: 3}}, &SetKind{Kind: "cart", Settings: placement.KindSettings{ConfirmMs: 99}},
 		&SetKind{"cart", placement.KindSettings{ConfirmMs: 500}, KindUnset{ConfirmMs: true}}, &SetKind{"cart", placement.KindSettings{MemberCapacity: 1}, KindUnset{MemberCapacity: true}},

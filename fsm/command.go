@@ -111,6 +111,7 @@ type Drain struct {
 //   - NotPlaced if the condition of Moving or IfKept does not hold.
 //   - Unsettled, Blocked, NoEligibleMember, TooFewMembers.
 //   - LimitReached or LevelNotReached, with Keep.
+//   - Denied, MemberGone, NotEligible or LevelNotReached, with On.
 type Place struct {
 	Identity placement.Identity
 	// Near is the locality hint for strategies that use one.
@@ -126,6 +127,9 @@ type Place struct {
 	// IfKept makes the command conditional on the identity being kept, so that the leader cannot undo
 	// a removal. The recorded hint replaces Near. IfKept needs [LifecycleLevel] and excludes Keep.
 	IfKept bool
+	// On, if set, is the incarnation that already has the identity's state, and so is the only
+	// possible owner. pin.go has the rules. On needs [PinLevel], and excludes Moving, Keep and IfKept.
+	On placement.Incarnation
 }
 
 // Confirm settles the placement that an incarnation was given under an epoch.
@@ -238,13 +242,16 @@ func (c *Drain) Validate() error {
 	return validateIncarnation(c.Incarnation)
 }
 
-// Validate checks the identity, Moving and Near, and that at most one of Keep and IfKept is set.
+// Validate checks the identity, Moving and Near, and that the options do not exclude each other.
 func (c *Place) Validate() error {
 	if err := c.Identity.Validate(); err != nil {
 		return err
 	}
 	if c.Keep && c.IfKept {
 		return errors.New("a Place cannot both keep an identity and depend on its being kept")
+	}
+	if c.On != 0 && (c.Keep || c.IfKept || c.Moving != "") {
+		return errors.New("a Place on one member cannot keep an identity or complete a move")
 	}
 	if c.Moving != "" {
 		if err := c.Moving.Validate(); err != nil {

@@ -34,6 +34,8 @@ func decodePlace(b []byte) (c Place, err error) {
 			c.Near.Label.Value = f.text()
 		case f.is(6, protowire.BytesType):
 			c.Moving = placement.MemberID(f.text())
+		case f.is(7, protowire.Fixed64Type):
+			c.On = placement.Incarnation(f.value)
 		case f.is(50, protowire.VarintType):
 			c.Keep = f.value != 0
 		case f.is(51, protowire.VarintType):

@@ -10,7 +10,7 @@ import (
 
 // FeatureLevel is the highest feature level that this version supports. A level is a set of
 // commands and fields.
-const FeatureLevel = 6
+const FeatureLevel = 7
 
 // CallerLevel is the feature level from which a command may have a [Command.Caller]. It adds
 // nothing else.
@@ -30,6 +30,12 @@ const AlarmLevel = 5
 // BalanceLevel is the feature level from which a kind may have the strategy balanced, or be
 // rebalanced by requests.
 const BalanceLevel = 6
+
+// PinLevel is the feature level from which a member may place an identity on itself, with [Place.On].
+const PinLevel = 7
+
+// PinFeature is the name of the [Feature] that [Place.On] needs.
+const PinFeature = "placing an identity on its own member"
 
 // BalancedFeature is the name of the [Feature] that [placement.Balanced] needs.
 const BalancedFeature = "the strategy balanced"
@@ -58,6 +64,7 @@ var features = []Feature{
 	{AlarmLevel, AlarmFeature},
 	{BalanceLevel, BalancedFeature},
 	{BalanceLevel, RebalanceByRequestsFeature},
+	{PinLevel, PinFeature},
 }
 
 // Feature is a behavior that a cluster has from a feature level on.

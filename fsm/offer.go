@@ -106,7 +106,7 @@ func (m *Machine) splitConfirmation() {
 // isPlain reports whether c only asks for an owner, and nothing but the kind's strategy decides about
 // that.
 func isPlain(v *snapshot.View, c *Place) bool {
-	if c.Keep || c.IfKept || c.Moving != "" {
+	if c.Keep || c.IfKept || c.Moving != "" || c.On != 0 {
 		return false
 	}
 	_, kept := v.Kept(c.Identity)

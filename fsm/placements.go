@@ -16,6 +16,9 @@ func (m *Machine) applyPlace(b []byte, h hints, offer *Offer) (Result, error) {
 	if err != nil || c.Validate() != nil {
 		return Result{Verdict: placement.Invalid}, err
 	}
+	if c.On != 0 {
+		return m.placePinned(&c), nil
+	}
 	if r, ok := m.placeOffered(&c, offer); ok {
 		return r, nil
 	}
@@ -95,6 +98,9 @@ func (m *Machine) applyFail(b []byte) (Result, error) {
 		p := m.plan(c.Identity.Kind)
 		ineligible := c.Failure.Code == placement.FailureRefused && !p.has(e.Owner)
 		return e.Fail(c.Epoch, m.epoch(), int(p.settings.Attempts), ineligible, func(attempt uint8) placement.Choice {
+			if e.Reason == placement.ReasonPinned {
+				return placement.Choice{} // no other member has its state
+			}
 			return m.choose(p, placement.Query{Identity: c.Identity, Attempt: attempt, Failed: e.Owner})
 		})
 	})

@@ -301,6 +301,13 @@ var placeCalls = sync.Pool{New: func() any { return new(placeCall) }}
 // PlaceWith is like [Client.Place], with options. With [PlaceOptions.Keep], an identity that already
 // has an owner stays there and becomes kept.
 func (c *Client) PlaceWith(ctx context.Context, id placement.Identity, o PlaceOptions) (p Placement, created bool, err error) {
+	return c.placeOn(ctx, id, o, 0)
+}
+
+// placeOn implements PlaceWith. Unless on is zero, only that incarnation may become the owner.
+func (c *Client) placeOn(
+	ctx context.Context, id placement.Identity, o PlaceOptions, on placement.Incarnation,
+) (p Placement, created bool, err error) {
 	begin := time.Now()
 	x := placeCalls.Get().(*placeCall)
 	x.call = call{method: apiv1.Placements_Place_FullMethodName, args: &x.req, reply: &x.resp, scratch: &x.placement}
@@ -311,6 +318,7 @@ func (c *Client) PlaceWith(ctx context.Context, id placement.Identity, o PlaceOp
 		Retry: &x.retry,
 		Near:  nearMessage(cmp.Or(o.Near, c.locality.configured)),
 		Keep:  o.Keep,
+		On:    uint64(on),
 	}
 	workpool.NotePlacing(ctx, id)
 	if err = c.conn.invoke(ctx, &x.call); err == nil {

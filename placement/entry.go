@@ -50,6 +50,12 @@ type Entry struct {
 	Removed uint64
 }
 
+// MayRebalance reports whether a rebalancer may move e. A pinned identity's state may exist only on
+// its owner.
+func (e Entry) MayRebalance() bool {
+	return e.Phase == Settled && !e.Draining && e.Reason != ReasonPinned
+}
+
 // Reason records how the owner of a placement was chosen. The values are stored in the log and in
 // snapshots, and must never be renumbered.
 type Reason uint8
@@ -80,11 +86,13 @@ const (
 	// ReasonEmptiest means that the identity was displaced, and the member had the fewest of its kind
 	// relative to its weight.
 	ReasonEmptiest Reason = 10
+	// ReasonPinned means that the member placed the identity on itself, because it has its state.
+	ReasonPinned Reason = 11
 )
 
 var reasons = [...]string{
 	"none", "rendezvous", "only-eligible", "next-candidate", "least-loaded", "local", "random", "protoactor-go",
-	"moved", "emptier-of-two", "emptiest",
+	"moved", "emptier-of-two", "emptiest", "pinned",
 }
 
 // String returns the reason's name in lower case.

@@ -1336,6 +1336,8 @@ type Place struct {
 	NearValue  string `protobuf:"bytes,5,opt,name=near_value,json=nearValue,proto3" json:"near_value,omitempty"`
 	// If set, the command takes effect only if a move to this member is in progress.
 	Moving string `protobuf:"bytes,6,opt,name=moving,proto3" json:"moving,omitempty"`
+	// If set, the only incarnation that may become the owner. Feature level 7.
+	On uint64 `protobuf:"fixed64,7,opt,name=on,proto3" json:"on,omitempty"`
 	// Also keep the identity, if it has or gets an owner. Feature level 3.
 	Keep bool `protobuf:"varint,50,opt,name=keep,proto3" json:"keep,omitempty"`
 	// The command takes effect only if the identity is kept. Feature level 3.
@@ -1414,6 +1416,13 @@ func (x *Place) GetMoving() string {
 		return x.Moving
 	}
 	return ""
+}
+
+func (x *Place) GetOn() uint64 {
+	if x != nil {
+		return x.On
+	}
+	return 0
 }
 
 func (x *Place) GetKeep() bool {
@@ -3212,7 +3221,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\tSetHealth\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06health\x18\x03 \x01(\rR\x06health\"\xd1\x01\n" +
+	"\x06health\x18\x03 \x01(\rR\x06health\"\xe1\x01\n" +
 	"\x05Place\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1f\n" +
@@ -3222,7 +3231,8 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"near_label\x18\x04 \x01(\tR\tnearLabel\x12\x1d\n" +
 	"\n" +
 	"near_value\x18\x05 \x01(\tR\tnearValue\x12\x16\n" +
-	"\x06moving\x18\x06 \x01(\tR\x06moving\x12\x12\n" +
+	"\x06moving\x18\x06 \x01(\tR\x06moving\x12\x0e\n" +
+	"\x02on\x18\a \x01(\x06R\x02on\x12\x12\n" +
 	"\x04keep\x182 \x01(\bR\x04keep\x12\x17\n" +
 	"\aif_kept\x183 \x01(\bR\x06ifKept\"g\n" +
 	"\aConfirm\x12\x12\n" +

@@ -109,7 +109,7 @@ func NewBuilder(id uint64, request any, untraced bool, n int) Builder {
 			MinIndex:     r.MinIndex,
 		}
 	case *apiv1.PlaceRequest:
-		common.Place = &apiv1.PlaceRequest{Retry: b.retry, LookupFirst: r.LookupFirst, CreatedEpoch: r.CreatedEpoch, Keep: r.Keep}
+		common.Place = &apiv1.PlaceRequest{Retry: b.retry, LookupFirst: r.LookupFirst, CreatedEpoch: r.CreatedEpoch, Keep: r.Keep, On: r.On}
 		if r.Near != nil {
 			common.Place.Near = &apiv1.Near{Member: r.Near.Member, Label: r.Near.Label, Value: r.Near.Value}
 		}
@@ -164,7 +164,7 @@ func (b *Builder) Matches(request any) bool {
 	case *apiv1.PlaceRequest:
 		c := b.Message.Common.Place
 		return c != nil && c.LookupFirst == r.LookupFirst && c.CreatedEpoch == r.CreatedEpoch && c.Keep == r.Keep &&
-			sameNear(c.Near, r.Near)
+			c.On == r.On && sameNear(c.Near, r.Near)
 	case *apiv1.AcquireLockRequest:
 		c := b.Message.Common.AcquireLock
 		return c != nil && c.Mode == r.Mode && c.Permits == r.Permits && c.Stay == r.Stay &&

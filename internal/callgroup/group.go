@@ -173,7 +173,7 @@ func (g *Group) Call(position int) *apiv1.Call {
 		id := g.Identity(position)
 		c.Place = &apiv1.PlaceRequest{
 			Kind: id.Kind, Key: id.Key, Retry: g.retry(r.Retry, position),
-			Near: r.Near, LookupFirst: r.LookupFirst, CreatedEpoch: r.CreatedEpoch, Keep: r.Keep,
+			Near: r.Near, LookupFirst: r.LookupFirst, CreatedEpoch: r.CreatedEpoch, Keep: r.Keep, On: r.On,
 		}
 	case *apiv1.AcquireLockRequest:
 		c.AcquireLock = &apiv1.AcquireLockRequest{

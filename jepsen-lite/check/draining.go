@@ -41,6 +41,7 @@ func (s *segment) checkDrain(began *history.Watch, rest []*history.Watch, f *fin
 		case e.Type == exclusion.end: // possibly at the index at which it began
 			return
 		case e.Index == began.Index:
+		case e.Pinned && began.Type == replay.MemberCordoned: // the member has asked for it
 		case given == nil && (e.Type == replay.Placed || e.Type == moved):
 			given = e
 		}

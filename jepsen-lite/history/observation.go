@@ -112,6 +112,8 @@ type Watch struct {
 	// Request is the ID of the request that caused the event, if any. It distinguishes two events
 	// for the same block that two requests caused in one log entry.
 	Request string `json:"request,omitempty"`
+	// Pinned indicates that the member has placed the identity on itself.
+	Pinned bool `json:"pinned,omitempty"`
 }
 
 func (w *Watch) validate() error {

@@ -1,10 +1,6 @@
 package replay
 
 import (
-	"fmt"
-
-	"google.golang.org/protobuf/proto"
-
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/fsm/commandpb"
 	"github.com/berth/berth/placement"
@@ -18,12 +14,8 @@ type Eviction struct {
 }
 
 // recordEvictions reads the entry's commands, because one that finds no placement causes no change.
-func (r *replayer) recordEvictions(e *Entry, out *fsm.Output) error {
-	var entry commandpb.Entry
-	if err := proto.Unmarshal(e.Command, &entry); err != nil {
-		return fmt.Errorf("%w: index %d: %w", ErrBadLog, e.Index, err)
-	}
-	for position, c := range entry.Commands {
+func (r *replayer) recordEvictions(e *Entry, commands []*commandpb.Command, out *fsm.Output) {
+	for position, c := range commands {
 		result, id := &out.Results[position], evictedBy(c)
 		executed := result.Verdict == placement.Done || result.Verdict == placement.NotPlaced
 		if id.Kind == "" || !executed || result.Remembered || result.Entry.Owner != 0 {
@@ -32,7 +24,6 @@ func (r *replayer) recordEvictions(e *Entry, out *fsm.Output) error {
 		epoch := placement.MakeEpoch(r.view.Cluster.Generation, e.Index-r.view.Cluster.EpochBase, position)
 		r.Evictions[id.String()] = append(r.Evictions[id.String()], Eviction{e.Index, uint64(epoch)})
 	}
-	return nil
 }
 
 // evictedBy returns the identity that a command removes, blocks or moves, or the zero value.

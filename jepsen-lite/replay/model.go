@@ -14,7 +14,8 @@ type model struct {
 	owned      map[placement.Incarnation]map[placement.Identity]bool
 	tombstones map[placement.Identity]uint64 // incomplete removals and their log indexes
 	blocks     map[snapshot.Subject]snapshot.Block
-	lastEnded  Version // the last placement that a command on its identity ended
+	pinned     map[placement.Identity]bool // by the command that made the latest placement
+	lastEnded  Version                     // the last placement that a command on its identity ended
 }
 
 func newModel() *model {
@@ -22,6 +23,7 @@ func newModel() *model {
 		current:    map[placement.Identity]Version{},
 		owned:      map[placement.Incarnation]map[placement.Identity]bool{},
 		tombstones: map[placement.Identity]uint64{},
+		pinned:     map[placement.Identity]bool{},
 		blocks:     map[snapshot.Subject]snapshot.Block{},
 	}
 }
@@ -34,6 +36,7 @@ func (m *model) load(v *snapshot.View, t *Timeline) {
 			x.Member = string(p.Owner.ID)
 		}
 		m.set(t, p.Identity, x)
+		m.pinned[p.Identity] = p.Entry.Reason == placement.ReasonPinned
 		if p.Entry.Phase == placement.Tombstone {
 			m.tombstones[p.Identity] = p.Entry.Removed
 		}

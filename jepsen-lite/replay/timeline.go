@@ -6,8 +6,10 @@ import (
 	"slices"
 
 	"github.com/oklog/ulid/v2"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/fsm/commandpb"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"
 )
@@ -240,19 +242,24 @@ func (r *replayer) apply(e *Entry) error {
 	if out.Started {
 		r.Events = append(r.Events, Event{Index: e.Index, Type: LeaderChanged})
 	}
-	if err := r.recordEvictions(e, out); err != nil {
-		return err
+	var entry commandpb.Entry
+	if err := proto.Unmarshal(e.Command, &entry); err != nil {
+		return fmt.Errorf("%w: index %d: %w", ErrBadLog, e.Index, err)
 	}
+	r.recordEvictions(e, entry.Commands, out)
 	touched := map[placement.Identity]bool{}
 	for i := range out.Changes {
 		c := &out.Changes[i]
 		r.recordRequest(e.Index, c)
 		r.trackConfirmation(c)
 		r.recordUnrequested(e.Index, c, before)
-		r.model.apply(r.Timeline, e.Index, c, r.view.Barrier)
 		if c.Type == fsm.PlacementChanged {
 			touched[c.Identity] = true
+			if err := r.model.checkPin(entry.Commands[c.Position], c); err != nil {
+				return fmt.Errorf("index %d: %w", e.Index, err)
+			}
 		}
+		r.model.apply(r.Timeline, e.Index, c, r.view.Barrier)
 	}
 	for id := range touched { // any order
 		if err := r.compare(id); err != nil {

@@ -251,11 +251,16 @@ func (c *Caller) randomDuration(d time.Duration) time.Duration {
 
 // Place places id and returns its owner, or "" on error.
 func (c *Caller) Place(ctx context.Context, id placement.Identity) (owner string, err error) {
+	return c.PlaceOn(ctx, id, 0)
+}
+
+// PlaceOn is like Place. Unless on is zero, only that incarnation may become the owner.
+func (c *Caller) PlaceOn(ctx context.Context, id placement.Identity, on placement.Incarnation) (owner string, err error) {
 	retry := c.newRequest()
 	op := c.invoke(history.Call{F: history.Place, Identity: id.String(), Request: retry.RequestId})
 	var resp *apiv1.PlaceResponse
 	open, err := c.retryUntilKnown(ctx, retry, func(ctx context.Context) (err error) {
-		resp, err = c.API.Place(ctx, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: retry})
+		resp, err = c.API.Place(ctx, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: retry, On: uint64(on)})
 		return err
 	})
 	if err != nil {

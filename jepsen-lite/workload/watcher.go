@@ -12,6 +12,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 )
 
 // watchBackoff is the delay after a stream that delivered nothing.
@@ -148,6 +149,7 @@ func watchEvent(e *apiv1.Event) history.Watch {
 	x := history.Watch{
 		What: history.WatchEvent, Index: e.Index, Type: strings.ToLower(e.Type.String()), Lock: e.Lock,
 		Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch, Session: e.Session, Request: e.RequestId,
+		Pinned: e.Reason == placement.ReasonPinned.String(),
 	}
 	if e.Key != "" {
 		x.Identity = e.Kind + "/" + e.Key

@@ -2307,7 +2307,11 @@ type PlaceRequest struct {
 	// Keep the identity running: whenever it loses its owner, the cluster places it again, with the
 	// same near, until it is removed. It is kept from the moment that it has an owner, confirmed or
 	// not. The metadata of a later error of the call has "kept".
-	Keep          bool `protobuf:"varint,50,opt,name=keep,proto3" json:"keep,omitempty"`
+	Keep bool `protobuf:"varint,50,opt,name=keep,proto3" json:"keep,omitempty"`
+	// The caller's own incarnation, if that has created the identity and so must own it. The strategy,
+	// cordons and capacities do not apply, and no other member is tried. An existing owner stays. It
+	// needs the role member and feature level 7, and excludes keep.
+	On            uint64 `protobuf:"varint,71,opt,name=on,proto3" json:"on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2389,6 +2393,13 @@ func (x *PlaceRequest) GetKeep() bool {
 		return x.Keep
 	}
 	return false
+}
+
+func (x *PlaceRequest) GetOn() uint64 {
+	if x != nil {
+		return x.On
+	}
+	return 0
 }
 
 type PlaceResponse struct {
@@ -8292,7 +8303,9 @@ type Held struct {
 	Nonce uint64 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// In Activate: the identity is kept, so the member should not stop it for being idle or to make
 	// room.
-	Kept          bool `protobuf:"varint,50,opt,name=kept,proto3" json:"kept,omitempty"`
+	Kept bool `protobuf:"varint,50,opt,name=kept,proto3" json:"kept,omitempty"`
+	// In Activate: the member has placed the identity on itself, so it should accept it behind a cordon.
+	Pinned        bool `protobuf:"varint,70,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8358,6 +8371,13 @@ func (x *Held) GetNonce() uint64 {
 func (x *Held) GetKept() bool {
 	if x != nil {
 		return x.Kept
+	}
+	return false
+}
+
+func (x *Held) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
 	}
 	return false
 }
@@ -17021,7 +17041,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04Near\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x14\n" +
 	"\x05label\x18\x02 \x01(\tR\x05label\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\tR\x05value\"\xdb\x01\n" +
+	"\x05value\x18\x03 \x01(\tR\x05value\"\xeb\x01\n" +
 	"\fPlaceRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12%\n" +
@@ -17029,7 +17049,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04near\x18\x04 \x01(\v2\x0e.berth.v1.NearR\x04near\x12!\n" +
 	"\flookup_first\x18\x05 \x01(\bR\vlookupFirst\x12#\n" +
 	"\rcreated_epoch\x18F \x01(\x04R\fcreatedEpoch\x12\x12\n" +
-	"\x04keep\x182 \x01(\bR\x04keep\"\x94\x01\n" +
+	"\x04keep\x182 \x01(\bR\x04keep\x12\x0e\n" +
+	"\x02on\x18G \x01(\x04R\x02on\"\x94\x01\n" +
 	"\rPlaceResponse\x121\n" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\x12\"\n" +
@@ -17553,13 +17574,14 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x11ListLocksResponse\x12$\n" +
 	"\x05locks\x18\x01 \x03(\v2\x0e.berth.v1.LockR\x05locks\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"l\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\x84\x01\n" +
 	"\x04Held\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\x12\x12\n" +
-	"\x04kept\x182 \x01(\bR\x04kept\"\xc0\x05\n" +
+	"\x04kept\x182 \x01(\bR\x04kept\x12\x16\n" +
+	"\x06pinned\x18F \x01(\bR\x06pinned\"\xc0\x05\n" +
 	"\n" +
 	"FromMember\x12$\n" +
 	"\x04join\x18\x01 \x01(\v2\x0e.berth.v1.JoinH\x00R\x04join\x12*\n" +

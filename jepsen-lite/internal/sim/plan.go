@@ -54,6 +54,8 @@ type Plan struct {
 	HandOver time.Duration
 	// balanced lists the kinds that have the strategy balanced, and are rebalanced by requests.
 	balanced []string
+	// pinning makes the members place identities on themselves.
+	pinning bool
 	// Incident is what a fault of kind Incident stages.
 	Incident incident.Incident
 	Faults   []Fault
@@ -213,6 +215,7 @@ func PlanOf(seed uint64) Plan {
 	}
 	p.Timers = !p.Counters // so that no seed pays for both
 	p.balanced = p.balancedKinds()
+	p.pinning = hasPinning(seed)
 	if r.IntN(4) == 0 {
 		p.Servers = 5
 	}

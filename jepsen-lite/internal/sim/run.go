@@ -195,6 +195,9 @@ func (w *world) run() {
 	if w.balanced != nil {
 		w.setUpBalancing()
 	}
+	if w.pinning {
+		w.awaitPinLevel()
+	}
 	begin := time.Now()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -212,6 +215,9 @@ func (w *world) run() {
 	start(w.caller("watching", "c1", ""), (*caller).watchEvents)
 	for _, name := range w.hosts("m", w.Members) {
 		start(w.caller("summoning-"+name, name, ""), (*caller).activateOnDemand)
+		if w.pinning {
+			start(w.caller("creating-"+name, name, ""), (*caller).placeOnOwnMember)
+		}
 	}
 	start(w.caller("dismissing", "c1", ""), (*caller).displaceOnDemand)
 	start(w.caller("breaking", "c1", ""), (*caller).breakLocks)

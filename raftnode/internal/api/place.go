@@ -30,6 +30,9 @@ func (s *Server) newPlaceOp(req *apiv1.PlaceRequest) placeOp {
 	base, badRetry := apimsg.RequestOf(req.Retry)
 	p := s.newPlaceItem(req.Kind, req.Key, near, req.Keep, base)
 	p.createdEpoch, p.invalid = placement.Epoch(req.CreatedEpoch), cmp.Or(p.invalid, badNear, badRetry)
+	if req.On != 0 {
+		p.pin(placement.Incarnation(req.On))
+	}
 	return p
 }
 
@@ -88,6 +91,11 @@ func (s *Server) placeAndWait(ctx context.Context, ops []placeOp, keep bool) ([]
 	}
 	if err := allowKeep(ctx, t, keep); err != nil {
 		return nil, err
+	}
+	if len(ops) == 1 && ops[0].on != 0 { // a batch cannot name an owner
+		if err := t.RequireLevel(ctx, fsm.PinLevel, fsm.PinFeature); err != nil {
+			return nil, err
+		}
 	}
 	sink := &unaryPlaces{ctx: ctx, ops: ops, results: make([]placeResult, len(ops))}
 	err = (&placeRun{Leader: t, server: s, ops: ops, sink: sink, whole: true}).run(ctx)

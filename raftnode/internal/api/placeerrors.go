@@ -35,7 +35,7 @@ func (p *placeOp) tooFewMembers() error {
 // its kind waits for members. A retry passes once, because it must find out what an earlier attempt
 // did.
 func (p *placeOp) checkOutage() error {
-	if _, outage := p.Driver.Outage(p.id.Kind); !outage || (p.command.Again && p.state == unproposed) {
+	if _, outage := p.Driver.Outage(p.id.Kind); !outage || p.on != 0 || (p.command.Again && p.state == unproposed) {
 		return nil
 	}
 	if e, _ := p.Group.View().Lookup(p.id); e.Phase != placement.Absent {

@@ -36,11 +36,12 @@ type placeOp struct {
 	serving.Leader
 	server  *Server
 	id      placement.Identity
-	near    placement.Near  // where the request comes from
-	keep    keepState       // whether the identity is to become always-on, or has
-	command fsm.Command     // the next Place command
-	state   placeState      // what the latest result has shown
-	epoch   placement.Epoch // of the placement that the request created or found
+	near    placement.Near        // where the request comes from
+	on      placement.Incarnation // the only possible owner, or zero
+	keep    keepState             // whether the identity is to become always-on, or has
+	command fsm.Command           // the next Place command
+	state   placeState            // what the latest result has shown
+	epoch   placement.Epoch       // of the placement that the request created or found
 	// createdEpoch is that of a placement that the caller created with an earlier request, or zero.
 	createdEpoch placement.Epoch
 	// applied is set once any command of the request has changed the state. From then on no error
@@ -300,6 +301,8 @@ func (p *placeOp) rejection(r *fsm.Result) error {
 		return apimsg.IdentityBlocked(p.Group.View(), p.id)
 	case placement.TooFewMembers:
 		return p.tooFewMembers()
+	case placement.Denied, placement.NotEligible:
+		return p.pinError(r.Verdict)
 	case placement.LimitReached:
 		return tooManyKept(p.id)
 	case placement.NotPlaced:

@@ -114,6 +114,9 @@ func (c *Caller) Authorize(method string, req any) error {
 	if c.Role != role.None && c.Role < need && c.Role != soleMethods[method] {
 		return c.mayNotCall(method)
 	}
+	if place, ok := req.(*apiv1.PlaceRequest); ok && place.On != 0 && c.Role != role.None && c.Role < role.Member {
+		return c.lacksRole("a Place on the caller's own member", role.Member)
+	}
 	if len(c.Kinds) == 0 {
 		return nil
 	}

@@ -145,6 +145,9 @@ func (k *kindCandidates) first() placement.Incarnation {
 // candidates returns the candidates for p, with their query set to it. It returns nil if p needs no
 // choice.
 func (c *ownerChooser) candidates(p *fsm.Place) *kindCandidates {
+	if p.On != 0 {
+		return nil
+	}
 	k := c.kinds[p.Identity.Kind]
 	if k == nil {
 		backlogs := c.Driver.Backlogs(p.Identity.Kind)

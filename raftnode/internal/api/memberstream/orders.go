@@ -53,7 +53,7 @@ func (m *memberStream) sendOrders(list []orders.Order) error {
 func heldMessages(list []orders.Order) []*apiv1.Held {
 	held, block := make([]*apiv1.Held, len(list)), make([]apiv1.Held, len(list))
 	for i, o := range list {
-		block[i] = apiv1.Held{Kind: o.Identity.Kind, Key: o.Identity.Key, Epoch: uint64(o.Epoch)}
+		block[i] = apiv1.Held{Kind: o.Identity.Kind, Key: o.Identity.Key, Epoch: uint64(o.Epoch), Pinned: o.Pinned}
 		held[i] = &block[i]
 	}
 	return held

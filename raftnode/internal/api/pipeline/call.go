@@ -72,7 +72,7 @@ func (c *Call) batchable() bool {
 		// A lookup that found no lease tries again on its own, which also counts that miss.
 		return isPlainLookup(r) && (c.lookedUp || r.Level == apiv1.Level_LEADER)
 	case *apiv1.PlaceRequest:
-		retry, plain = r.Retry, !r.Keep && r.CreatedEpoch == 0 && (c.lookedUp || !apimsg.LooksUpFirst(r))
+		retry, plain = r.Retry, !r.Keep && r.On == 0 && r.CreatedEpoch == 0 && (c.lookedUp || !apimsg.LooksUpFirst(r))
 	case *apiv1.AcquireLockRequest:
 		retry, plain = r.Retry, r.Session != 0
 	case *apiv1.ReleaseLockRequest:

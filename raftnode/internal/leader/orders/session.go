@@ -39,14 +39,16 @@ type Order struct {
 	Identity placement.Identity
 	Epoch    placement.Epoch
 	Action   Action
+	// Pinned indicates that the member to activate has placed the identity on itself.
+	Pinned bool
 }
 
 // For returns the order for a placement that is pending or draining.
 func For(id placement.Identity, e placement.Entry) Order {
 	if e.Draining {
-		return Order{id, e.Epoch, Stop}
+		return Order{Identity: id, Epoch: e.Epoch, Action: Stop}
 	}
-	return Order{id, e.Epoch, Activate}
+	return Order{Identity: id, Epoch: e.Epoch, Action: Activate, Pinned: e.Reason == placement.ReasonPinned}
 }
 
 // Session is the queue of orders for one connected member.

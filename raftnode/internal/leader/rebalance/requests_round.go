@@ -38,7 +38,7 @@ func newRequestRound(v *snapshot.View, kind string, s *requestSpread, transfers 
 	}
 	take := func(p snapshot.Placement) bool {
 		e := &p.Entry
-		if open := unnamed[e.Owner]; len(open) > 0 && isMovable(e) && !known[p.Identity.Key] {
+		if open := unnamed[e.Owner]; len(open) > 0 && e.MayRebalance() && !known[p.Identity.Key] {
 			add(p.Identity, e.Epoch, open[0])
 			unnamed[e.Owner] = open[1:]
 			missing--
@@ -60,7 +60,7 @@ func (r *round) nextPlanned(v *snapshot.View, n int) (moves []fsm.RebalancedMove
 		e, _ := v.Lookup(m.Identity)
 		to, kind := v.Incarnation(m.To.Incarnation), m.Identity.Kind
 		canTake := to != nil && to.Health(kind) == placement.Healthy && roomOn(v, kind, to) > 0
-		if canTake && e.Epoch == m.Epoch && isMovable(&e) {
+		if canTake && e.Epoch == m.Epoch && e.MayRebalance() {
 			moves = append(moves, m)
 		}
 	}

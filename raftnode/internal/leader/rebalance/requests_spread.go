@@ -83,7 +83,7 @@ func newRequestMember(v *snapshot.View, kind string, member *placement.Member, h
 		remaining -= count
 		e, owner := v.Lookup(placement.Identity{Kind: kind, Key: k.Key})
 		if owner != nil && owner.Incarnation == m.Incarnation {
-			m.keys = append(m.keys, keyRate{k.Key, count * ratePerCount, isMovable(&e)})
+			m.keys = append(m.keys, keyRate{k.Key, count * ratePerCount, e.MayRebalance()})
 			m.others--
 		}
 	}
@@ -98,8 +98,6 @@ func newRequestMember(v *snapshot.View, kind string, member *placement.Member, h
 func standsOut(count, mean float64) bool {
 	return count >= min(reliableCount, mean+3*math.Sqrt(mean)+3)
 }
-
-func isMovable(e *placement.Entry) bool { return e.Phase == placement.Settled && !e.Draining }
 
 // roomOn returns for how many more identities of a kind a member has capacity.
 func roomOn(v *snapshot.View, kind string, m *placement.Member) int {

@@ -86,7 +86,7 @@ func (r *round) search(in *Input, k *kind, moves int) (found []placement.OwnedId
 		}
 		e := &p.Entry
 		spared := r.spareFrom != 0 && e.Epoch >= r.spareFrom
-		if above[e.Owner] && !e.Draining && !spared {
+		if above[e.Owner] && e.MayRebalance() && !spared {
 			found, seen[p.Identity] = append(found, placement.OwnedIdentity{Identity: p.Identity, Owner: e.Owner, Epoch: e.Epoch}), true
 		}
 		return true

@@ -29,6 +29,7 @@ const reasons = new Map([
   ["local", "The request came from it or from near it."],
   ["random", "It was chosen at random, by weight."],
   ["protoactor-go", "It had the highest protoactor-go score."],
+  ["pinned", "It created the identity, and placed it on itself."],
   ["moved", "The identity was moved to it."],
 ]);
 

@@ -1,0 +1,44 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// hasPinning reports whether the members of a seed also place identities on themselves.
+func hasPinning(seed uint64) bool {
+	return seed > lastMutantSeed && seed%17 < 6 // coprime to the other choices by seed
+}
+
+// awaitPinLevel waits until the new cluster has its feature level, before the first fault.
+func (w *world) awaitPinLevel() {
+	client := w.client("operator")
+	defer func() { _ = client.Close() }()
+	w.eventually(time.Now(), "the cluster has its feature level", func(ctx context.Context) error {
+		status, err := apiv1.NewClusterClient(client.Conn()).Status(ctx, &apiv1.StatusRequest{})
+		if err == nil && status.FeatureLevel < fsm.PinLevel {
+			return fmt.Errorf("it has level %d", status.FeatureLevel)
+		}
+		return err
+	})
+}
+
+// placeOnOwnMember places identities on the member of the caller's host, until ctx is done. The other
+// callers contend for the same identities.
+func (c *caller) placeOnOwnMember(ctx context.Context) {
+	for ctx.Err() == nil {
+		c.w.mu.Lock()
+		m := c.w.members[c.host]
+		c.w.mu.Unlock()
+		if m != nil {
+			call, cancel := context.WithTimeout(ctx, time.Second+c.drawDuration(5*time.Second))
+			_, _ = c.PlaceOn(call, c.unpinned(), m.State().Incarnation) // the result is in the history
+			cancel()
+		}
+		c.think(ctx)
+	}
+}
