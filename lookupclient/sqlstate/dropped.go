@@ -1,19 +1,22 @@
 package sqlstate
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // droppedMax is how many names droppedFields returns.
 const droppedMax = 20
 
 // droppedFields returns the sorted names of the fields, at any depth, that have data in the JSON
-// stored, and that a write of the decoded value would erase. It compares two encodings, and not the
-// JSON with the type, so that it also covers types that decode themselves.
+// stored, and that a write of the decoded value would erase. It compares two encodings, so that it also
+// covers types that decode themselves. Those may remove data on purpose, such as an expired entry of a map.
+// So data counts only if the type has no place for it.
 func droppedFields(stored string, decoded any) []string {
 	rewritten, err := json.Marshal(decoded)
 	if err != nil || string(rewritten) == stored {
@@ -24,17 +27,21 @@ func droppedFields(stored string, decoded any) []string {
 		return nil
 	}
 	dropped := map[string]bool{}
-	collectDropped(before, after, dropped)
+	collectDropped(before, after, reflect.TypeOf(decoded), dropped)
 	names := slices.Sorted(maps.Keys(dropped))
 	return names[:min(len(names), droppedMax)]
 }
 
-func collectDropped(before, after any, dropped map[string]bool) {
+// collectDropped compares two JSON values of type t, which is nil if it is unknown.
+func collectDropped(before, after any, t reflect.Type, dropped map[string]bool) {
+	for t != nil && t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
 	switch before := before.(type) {
 	case []any:
 		after, _ := after.([]any)
 		for i := range min(len(before), len(after)) {
-			collectDropped(before[i], after[i], dropped)
+			collectDropped(before[i], after[i], elementType(t), dropped)
 		}
 	case map[string]any:
 		after, _ := after.(map[string]any)
@@ -43,24 +50,82 @@ func collectDropped(before, after any, dropped map[string]bool) {
 			folded[strings.ToLower(name)] = value
 		}
 		for name, value := range before {
-			kept, ok := after[name]
-			if !ok {
-				kept, ok = folded[strings.ToLower(name)]
+			kept, isKept := after[name]
+			if !isKept {
+				kept, isKept = folded[strings.ToLower(name)]
 			}
-			if ok {
-				collectDropped(value, kept, dropped)
-			} else if !isEmpty(value) { // the type may have the field, with omitempty
+			place := placeFor(name, t)
+			if isKept {
+				collectDropped(value, kept, place, dropped)
+			} else if place == nil && !isEmpty(value) {
 				dropped[name] = true
 			}
 		}
 	}
 }
 
-// isEmpty reports whether a JSON value is null, false, 0, "", [] or {}.
+// elementType returns the type of the elements of a list, or nil.
+func elementType(t reflect.Type) reflect.Type {
+	if t != nil && (t.Kind() == reflect.Slice || t.Kind() == reflect.Array) {
+		return t.Elem()
+	}
+	return nil
+}
+
+// placeFor returns the type into which a map or struct decodes a name of a JSON object, or nil.
+func placeFor(name string, t reflect.Type) reflect.Type {
+	switch {
+	case t == nil:
+	case t.Kind() == reflect.Map:
+		return t.Elem()
+	case t.Kind() == reflect.Struct:
+		return storedFieldsOf(t)[strings.ToLower(name)]
+	}
+	return nil
+}
+
+var storedFields sync.Map
+
+// storedFieldsOf returns the types of a struct's fields, by their names in JSON, in lowercase.
+func storedFieldsOf(t reflect.Type) map[string]reflect.Type {
+	if fields, ok := storedFields.Load(t); ok {
+		return fields.(map[string]reflect.Type)
+	}
+	fields := map[string]reflect.Type{}
+	for _, f := range reflect.VisibleFields(t) {
+		if hasOwnName(t, f) {
+			fields[strings.ToLower(cmp.Or(taggedName(f), f.Name))] = f.Type
+		}
+	}
+	storedFields.Store(t, fields)
+	return fields
+}
+
+// hasOwnName reports whether a visible field of t has a name of its own in the JSON object of t.
+func hasOwnName(t reflect.Type, f reflect.StructField) bool {
+	for n := 1; n < len(f.Index); n++ {
+		if embedded := t.FieldByIndex(f.Index[:n]); taggedName(embedded) != "" {
+			return false // JSON nests that struct
+		}
+	}
+	promotesFields := f.Anonymous && taggedName(f) == "" && isStruct(f.Type)
+	return !promotesFields && !isPathIgnored(t, f.Index)
+}
+
+func taggedName(f reflect.StructField) string {
+	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+	return name
+}
+
+// zeroTime is the JSON of a time.Time that has not been set.
+const zeroTime = "0001-01-01T00:00:00Z"
+
+// isEmpty reports whether a JSON value is null, false, 0, "", [], {} or the zero time. {"ann":0} is not
+// empty: it could be a struct that has not been set, but also a map.
 func isEmpty(value any) bool {
 	v := reflect.ValueOf(value)
 	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
 		return v.Len() == 0
 	}
-	return value == nil || v.IsZero()
+	return value == nil || v.IsZero() || value == zeroTime
 }

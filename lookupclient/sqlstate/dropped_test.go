@@ -6,6 +6,14 @@ import (
 	"testing"
 )
 
+// sessions forgets the user "expired" when it is decoded.
+type sessions map[string]int
+
+func (s *sessions) UnmarshalJSON(b []byte) error {
+	defer func() { delete(*s, "expired") }()
+	return json.Unmarshal(b, (*map[string]int)(s))
+}
+
 func TestDroppedFields(t *testing.T) {
 	type seat struct{ User string }
 	type show struct {
@@ -13,8 +21,15 @@ func TestDroppedFields(t *testing.T) {
 		Seats map[string]seat
 		Rows  []seat
 		Extra json.RawMessage
+		Users sessions
+		Cache int `json:"-"`
+		seat  `json:"best"`
 	}
 	for stored, want := range map[string]string{
+		`{"Opens":"0001-01-01T00:00:00Z"}`:     "",
+		`{"Users":{"ann":1,"expired":2}}`:      "",
+		`{"Voters":{"ann":{}}}`:                "Voters",
+		`{"Cache":1,"User":"ann"}`:             "Cache User",
 		`{"Sold":1}`:                           "",
 		`{"sold":1}`:                           "",
 		`{"Sold":0,"Note":"","Tags":[]}`:       "",

@@ -16,9 +16,10 @@ import (
 // ValueBytesMax is the size of the largest value, as JSON.
 const ValueBytesMax = 1 << 20
 
-// ErrValue means that a value exceeds [ValueBytesMax], cannot be encoded or decoded, or has a higher
-// [Options.Schema]. The stored value is unchanged. If it is the cause, its identity does not activate
-// in this process until you have repaired it.
+// ErrValue means that a value exceeds [ValueBytesMax], cannot be encoded or decoded, or would be altered
+// by JSON. It also means that a stored value has a higher [Options.Schema], or data in a field that the type
+// lacks. The stored value is unchanged. If it is the cause, its identity does not activate in this process
+// until you have repaired it.
 var ErrValue = errors.New("invalid value")
 
 // encode returns the column for v.
@@ -61,6 +62,24 @@ func decode[T any](column sql.NullString, schemaMax int) (T, error) {
 	}
 	if err := json.Unmarshal([]byte(text), &v); err != nil {
 		return zero, fmt.Errorf("%w: %w", ErrValue, err)
+	}
+	return v, nil
+}
+
+// decodeWhole is decode for a stored value. It fails if the next write would erase some of its data.
+//
+// Keeping unknown fields instead would be wrong: a total that this release does not update would be stale.
+func decodeWhole[T any](column sql.NullString, ownSchema int) (T, error) {
+	var zero T
+	v, err := decode[T](column, ownSchema)
+	schema, text := splitSchema(column.String)
+	mayDropFields := schema < ownSchema // the application has declared a change
+	if err != nil || !column.Valid || mayDropFields {
+		return v, err
+	}
+	if fields := droppedFields(text, &v); len(fields) > 0 {
+		return zero, fmt.Errorf("%w: the type lacks the stored fields %q: run a release that has them, or raise Options.Schema to drop them",
+			ErrValue, fields)
 	}
 	return v, nil
 }
