@@ -86,8 +86,10 @@ func withResult[R any](blank receipt, result R) (receipt, R, error) {
 		return "", result, fmt.Errorf("%w: encode the result: %w", ErrValue, err)
 	}
 	complete := blank + receipt(text)
-	result, err = resultOf[R](complete)
-	return complete, result, err
+	if result, err = resultOf[R](complete); err != nil {
+		return "", result, err
+	}
+	return complete, result, checkUnaltered(complete.result(), result)
 }
 
 func resultOf[R any](r receipt) (result R, _ error) {

@@ -84,14 +84,19 @@ func decodeWhole[T any](column sql.NullString, ownSchema int) (T, error) {
 	return v, nil
 }
 
-// reload is a faster decode for the column that encode has made of v.
+// reload decodes the column that encode has made of v. It fails if JSON has altered v.
 func reload[T any](v T, column sql.NullString, schema int) (T, error) {
 	if len(column.String) <= ValueBytesMax { // otherwise, decode checks the size
 		if loaded, ok := roundtrip.Predict(v); ok {
 			return loaded, nil
 		}
 	}
-	return decode[T](column, schema)
+	loaded, err := decode[T](column, schema)
+	if err != nil {
+		return loaded, err
+	}
+	_, text := splitSchema(column.String)
+	return loaded, checkUnaltered(text, loaded)
 }
 
 // splitSchema returns the schema number and the JSON of a column. An invalid prefix stays in the JSON.
