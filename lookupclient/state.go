@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -56,6 +58,8 @@ type State[T any] struct {
 	// not store, such as unexported fields. The next owner still loads it without those. By default,
 	// each write resets them, and the member logs that once for each kind.
 	KeepWritten bool
+
+	keepers []func(id placement.Identity, from, to *T) // see KeepOnDelete
 }
 
 // stateCell holds the value of one activation.
@@ -192,10 +196,29 @@ func (s *State[T]) Update(ctx context.Context, a *Activation, change func(v *T) 
 }
 
 // Delete is [State.Update] to the zero value. The storage keeps the epoch, so an earlier owner still
-// cannot write.
+// cannot write. The receipts of a sqlstate.Once stay too. To erase those, [State.Set] the zero value.
 func (s *State[T]) Delete(ctx context.Context, a *Activation) error {
-	_, err := s.replace(ctx, a, true, func(T) (zero T, _ error) { return zero, nil })
+	keepersMu.RLock()
+	keepers := s.keepers
+	keepersMu.RUnlock()
+	_, err := s.replace(ctx, a, true, func(current T) (rest T, _ error) {
+		for _, keep := range keepers {
+			keep(a.Identity, &current, &rest)
+		}
+		return rest, nil
+	})
 	return err
+}
+
+// keepersMu guards the keepers of all States, because a State may be copied until Kind is called.
+var keepersMu sync.RWMutex
+
+// KeepOnDelete adds a function that copies what must outlast [State.Delete] from the old value to the new
+// one. It must not modify the old value. sqlstate.OpenOnce calls it for its receipts.
+func (s *State[T]) KeepOnDelete(keep func(id placement.Identity, from, to *T)) {
+	keepersMu.Lock()
+	defer keepersMu.Unlock()
+	s.keepers = append(slices.Clip(s.keepers), keep)
 }
 
 // Set is like [State.Update] for a whole new value, and copies nothing. Any failed write stops the

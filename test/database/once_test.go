@@ -347,5 +347,11 @@ func TestOnce_Deletion(t *testing.T) {
 	_, err = o.do(t, 1, o.tickets.Delete)
 	check(t, err)
 	o.wantTicket("ann", "k15", 16) // from the table
+	o.reload()
+	o.wantTicket("ann", "k16", 17) // from the value
+	o.wantSold(0)
+
+	_, err = o.do(t, 1, func(ctx context.Context, a *lookupclient.Activation) error { return o.tickets.Set(ctx, a, tickets{}) })
+	check(t, err)
 	o.wantTicket("ann", "k16", 1)
 }
