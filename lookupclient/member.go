@@ -178,6 +178,9 @@ type MemberState struct {
 // another caller has the name, and [ErrClosed] if the client is closed. If ctx is done first, the
 // error wraps its cause and the reason why no server accepted the member, if there is one, such as
 // [ErrMemberBlocked].
+//
+// Join also returns ErrInvalid if a kind has another [Store.ID] than on its other members. If those are
+// cordoned, it first waits for them to leave.
 func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error) {
 	if c.conn.closed.Load() {
 		return nil, errClientClosed
@@ -186,6 +189,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	if err := config.validate(); err != nil {
 		return nil, &Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error(), err: err}
 	}
+	tables := newTableCheck(&config)
 	recorder, err := newRunRecorder(c.conn, config.RunDir)
 	if err != nil {
 		return nil, err
@@ -216,6 +220,9 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	go x.loop.run()
 	select {
 	case <-x.joined:
+		if err := tables.run(ctx, x); err != nil {
+			return nil, err
+		}
 		c.locality.add(x)
 		return x, nil
 	case <-ctx.Done():

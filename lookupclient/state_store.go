@@ -22,11 +22,15 @@ type Store[T any] interface {
 	// Preview returns what Write would return for v, and its size in bytes, without any I/O.
 	// [State.Batch] calls it between two changes. After an error, that change gets its own write.
 	Preview(v T) (stored T, size int, err error)
+	// ID identifies the stored data, or is empty. A copy of that data has the same ID. It is a label's value,
+	// and [Client.Join] fails if the other members of a kind have another.
+	ID() string
 }
 
 // anyState is what a member needs of a State of any type.
 type anyState interface {
 	validate() error
+	storeID() string
 }
 
 // wrapperRemedy is for a program that expects functions in a State of package sqlstate.
@@ -51,6 +55,8 @@ func (s *State[T]) store() Store[T] {
 	return funcStore[T]{s}
 }
 
+func (s *State[T]) storeID() string { return s.store().ID() }
+
 // funcStore is the Store of a State that has Claim and Write. Those store a value as it is.
 type funcStore[T any] struct{ state *State[T] }
 
@@ -73,6 +79,8 @@ func (f funcStore[T]) Write(ctx context.Context, id placement.Identity, epoch pl
 }
 
 func (funcStore[T]) Preview(v T) (stored T, size int, err error) { return v, 0, nil }
+
+func (funcStore[T]) ID() string { return "" }
 
 // valueToKeep returns the value after a write or a preview of written, which the store holds as stored.
 func (s *State[T]) valueToKeep(a *Activation, written, stored T) T {

@@ -55,6 +55,8 @@ func (d *oneRowDatabase) QueryContext(_ context.Context, query string, _ []drive
 		return &oneRow{"PostgreSQL"}, nil
 	case strings.HasPrefix(query, "SELECT count(*)"):
 		return &oneRow{int64(0)}, nil
+	case strings.Contains(query, "berth-table-id"):
+		return &oneRow{int64(1)}, nil
 	case strings.Contains(query, "berth_receipts"): // the example has too few receipts to move any
 		return &oneRow{int64(0), nil, false}, nil
 	}

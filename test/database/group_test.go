@@ -139,7 +139,7 @@ func storeAndLoad(t *testing.T, s *state, n int) {
 func testSharedCommits(t *testing.T, site *site) {
 	const keys, groupMax = 600, 256
 	checkCommits := func(of string) {
-		const query = "SELECT count(*), max(n) FROM (SELECT count(*) AS n FROM berth_state GROUP BY xmin::text) AS commits"
+		const query = "SELECT count(*), max(n) FROM (SELECT count(*) AS n FROM berth_state WHERE identity LIKE '%/%' GROUP BY xmin::text) AS commits"
 		var commits, largest int
 		check(t, site.admin.QueryRow(query).Scan(&commits, &largest))
 		if commits > keys/2 || largest > groupMax {

@@ -53,7 +53,7 @@ func testGroupsBehindPgBouncer(t *testing.T, site *site) {
 	storeAndLoad(t, site.open(t, m), keys)
 	var commits int
 	var lockTimeout string
-	const query = "SELECT count(DISTINCT xmin::text), current_setting('lock_timeout') FROM berth_state"
+	const query = "SELECT count(DISTINCT xmin::text), current_setting('lock_timeout') FROM berth_state WHERE identity LIKE '%/%'"
 	check(t, m.db(t).QueryRow(query).Scan(&commits, &lockTimeout))
 	if commits == keys || lockTimeout != "0" {
 		t.Errorf("got %d commits and lock_timeout %s, want fewer than %d and an unchanged session", commits, lockTimeout, keys)

@@ -76,7 +76,7 @@ func testRollback(t *testing.T, site *site) {
 	}
 	claim(t, releases[0], 1, 1, "")
 	check(t, write(t, releases[0], 1, 1, "a"))
-	site.wantRows(t, "SELECT value FROM berth_state", `["a"]`) // as 0.5.0 reads and writes it
+	site.wantRows(t, "SELECT value FROM berth_state WHERE identity = 'cart/1'", `["a"]`) // as 0.5.0 reads and writes it
 	claim(t, releases[2], 1, 2, "a")
 	check(t, write(t, releases[2], 1, 2, "a", "b"))
 	for i, older := range releases[:2] {
@@ -84,7 +84,7 @@ func testRollback(t *testing.T, site *site) {
 			t.Errorf("got %v, want ErrValue with the schema", err)
 		}
 	}
-	if stored := site.rows(t, "SELECT value FROM berth_state")[0]; json.Valid([]byte(stored)) {
+	if stored := site.rows(t, "SELECT value FROM berth_state WHERE identity = 'cart/1'")[0]; json.Valid([]byte(stored)) {
 		t.Errorf("0.5.0 would load and overwrite %s", stored)
 	}
 	claim(t, releases[2], 1, 5, "a b")
@@ -155,7 +155,7 @@ func testPurge(t *testing.T, site *site) {
 	_, recentErr := h.do(t, "recent", read)
 	check(t, errors.Join(addErr, readErr, recentErr))
 	site.exec(t, strings.Replace(manualBlock(t, "-- Purge"), "57344", largest, 1))
-	site.wantRows(t, "SELECT identity FROM berth_state", "cart/recent", "cart/stored")
+	site.wantRows(t, "SELECT identity FROM berth_state", "berth-table-id", "cart/recent", "cart/stored")
 	if _, err := h.add(t, "empty", "a"); !errors.Is(err, lookupclient.ErrNotWritten) {
 		t.Errorf("the first write after the purge: got %v, want ErrNotWritten", err)
 	}
@@ -199,20 +199,29 @@ func newLoggingHost(t *testing.T, logs logLines, kinds map[string]lookupclient.K
 	return &host{client: client, member: member}
 }
 
-func TestReleases_DroppedFieldsAreLoggedOnce(t *testing.T) {
+func TestReleases_UnknownFieldsAreNotErased(t *testing.T) {
 	t.Parallel()
-	site := newSite(t, subject{driver: "sqlite"})
-	shows := openWith[struct{ Sold int }](t, site, sqlstate.Options{})
-	const value = `'{"Sold":1,"Waitlist":["ann"]}'`
-	ids := []placement.Identity{{Kind: "show", Key: "1"}, {Kind: "show", Key: "2"}, {Kind: "tour", Key: "1"}}
-	for _, id := range ids {
-		site.exec(t, "INSERT INTO berth_state VALUES ('"+id.String()+"', 1, 1, "+value+")")
+	type oldShow struct{ Sold int }
+	type newShow struct {
+		Sold     int
+		Waitlist []string
+		Opens    time.Time
 	}
-	logs := make(logLines, 1000)
-	kinds := map[string]lookupclient.Kind{"show": shows.Kind(lookupclient.Kind{}), "tour": shows.Kind(lookupclient.Kind{})}
-	_, err := newLoggingHost(t, logs, kinds).client.PlaceAll(t.Context(), ids)
-	check(t, err)
-	if got := logs.with("fields=[Waitlist]"); len(got) != 2 {
-		t.Errorf("got %q, want one line for each kind", got)
+	site := newSite(t, subject{driver: "sqlite"})
+	for key, v := range []newShow{{Sold: 1}, {Sold: 1, Waitlist: []string{"ann"}}} {
+		_, err := roundTrip(t.Context(), site, key, v)
+		check(t, err)
+	}
+
+	older := openWith[oldShow](t, site, sqlstate.Options{}).Store
+	if v, err := older.Claim(t.Context(), cart(0), 9); v.Sold != 1 || err != nil {
+		t.Errorf("empty new fields: got %v, %v; want the value", v, err)
+	}
+	if _, err := older.Claim(t.Context(), cart(1), 9); !errors.Is(err, sqlstate.ErrValue) || !strings.Contains(err.Error(), "Waitlist") {
+		t.Errorf("data in a new field: got %v, want ErrValue with its name", err)
+	}
+	dropping := openWith[oldShow](t, site, sqlstate.Options{Schema: 1}).Store
+	if v, err := dropping.Claim(t.Context(), cart(1), 10); v.Sold != 1 || err != nil {
+		t.Errorf("a higher schema: got %v, %v; want the value", v, err)
 	}
 }

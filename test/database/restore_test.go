@@ -114,7 +114,7 @@ func (s *holdService) mustShell(line string) string {
 func (s *holdService) awaitExpiry() {
 	s.frozen.Store(false)
 	s.Await("the expiry of all holds", func() error {
-		if left := s.site.rows(s.t, `SELECT identity FROM berth_state WHERE value NOT LIKE '%"Expired":true%'`); len(left) > 0 {
+		if left := s.site.rows(s.t, `SELECT identity FROM berth_state WHERE identity LIKE 'cart/%' AND value NOT LIKE '%"Expired":true%'`); len(left) > 0 {
 			return fmt.Errorf("%q have not expired", left)
 		}
 		return nil

@@ -75,7 +75,7 @@ func testInvalidRows(t *testing.T, site *site) {
 			t.Errorf("%.20q: got %v, want ErrValue", value, err)
 		}
 		var after string
-		if err := site.admin.QueryRow("SELECT value FROM berth_state").Scan(&after); after != value || err != nil {
+		if err := site.admin.QueryRow("SELECT value FROM berth_state WHERE identity = 'cart/1'").Scan(&after); after != value || err != nil {
 			t.Errorf("%.20q has become %.20q, %v", value, after, err)
 		}
 	}

@@ -34,10 +34,11 @@ func (rows tables) open(t *testing.T) *sql.DB {
 	return db
 }
 
-// frozenDatabase is its own connector and connection. It changes only epochs.
+// frozenDatabase is its own connector and connection. It changes only epochs, and accepts an ID.
 type frozenDatabase struct {
 	driver.Conn // nil, because sqlstate prepares no statement and begins no transaction
 	tables      tables
+	hasID       bool // no frozen table has an ID at first
 }
 
 func (d *frozenDatabase) Connect(context.Context) (driver.Conn, error) { return d, nil }
@@ -67,6 +68,9 @@ func (d *frozenDatabase) ExecContext(_ context.Context, statement string, args [
 	switch {
 	case strings.HasPrefix(statement, "DELETE"): // no receipt expires
 		return driver.RowsAffected(0), nil
+	case strings.Contains(statement, "berth-table-id"):
+		d.hasID = true
+		return driver.RowsAffected(1), nil
 	case strings.Contains(statement, "(identity, epoch, version)"):
 		// Every claim wins, because the stored epochs are those of another cluster.
 		rows, err := d.find(statement, "identity", args[:1])
@@ -87,6 +91,8 @@ func (d *frozenDatabase) QueryContext(_ context.Context, query string, args []dr
 		return &oneRow{int64(0)}, err
 	case strings.Contains(query, "group_concat(id || request || result"):
 		return d.findReceipts(query, args)
+	case strings.Contains(query, "berth-table-id") && d.hasID:
+		return &oneRow{int64(1)}, nil
 	case loadStatement.MatchString(query):
 		return d.load(query, args)
 	}

@@ -25,6 +25,8 @@ type tally struct{ Stored, unstored int }
 // tallyStore stores only the exported field. No test calls its other methods.
 type tallyStore struct{ lookupclient.Store[tally] }
 
+func (tallyStore) ID() string { return "" }
+
 func (tallyStore) Claim(context.Context, placement.Identity, placement.Epoch) (tally, error) {
 	return tally{}, nil
 }

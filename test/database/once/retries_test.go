@@ -159,7 +159,7 @@ func TestRetries_ThroughFaults(t *testing.T) {
 	defer db.Close()
 	var text []byte
 	var stored account
-	b.Must(db.QueryRow("SELECT value FROM berth_state").Scan(&text))
+	b.Must(db.QueryRow("SELECT value FROM berth_state WHERE identity LIKE '%/%'").Scan(&text))
 	b.Must(json.Unmarshal(text, &stored))
 	var total int64
 	for user := range callers {

@@ -83,6 +83,8 @@ func (s *slowServer) QueryContext(_ context.Context, query string, args []driver
 		return row{"PostgreSQL"}, nil
 	case strings.HasPrefix(query, "SELECT count(*)"):
 		return row{int64(0)}, nil
+	case strings.Contains(query, "berth-table-id"):
+		return row{int64(1)}, nil
 	}
 	epoch, _ := s.epochs.Load(args[0].Value)
 	return row{epoch, int64(0), nil}, nil // no version and no value yet

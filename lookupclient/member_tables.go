@@ -1,0 +1,132 @@
+package lookupclient
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// This file keeps a member from joining with another database than the other members of a kind. An identity
+// that moved to it would lose its value.
+//
+// Each member announces its [Store.ID] in a label, and compares after it has joined. Of two members that
+// start together, the later one therefore sees the earlier one.
+
+const (
+	// tableLabelPrefix and a kind are the name of the label.
+	tableLabelPrefix = "berth.table."
+	// tablePollInterval is how often the members are listed while the result is open.
+	tablePollInterval = 250 * time.Millisecond
+)
+
+// tableCheck compares the tables of a new member with those of the others.
+type tableCheck struct {
+	ids  map[string]string // by kind
+	done chan struct{}     // closed once err is final
+	err  error
+}
+
+// newTableCheck adds the labels to a valid config, and makes its activations wait for the check.
+func newTableCheck(config *MemberConfig) *tableCheck {
+	c := &tableCheck{ids: map[string]string{}, done: make(chan struct{})}
+	kinds, labels := maps.Clone(config.Kinds), map[string]string{}
+	maps.Copy(labels, config.Labels)
+	for _, name := range slices.Sorted(maps.Keys(kinds)) {
+		k := kinds[name]
+		if k.state == nil || k.state.storeID() == "" {
+			continue
+		}
+		c.ids[name] = k.state.storeID()
+		label := tableLabelPrefix + name
+		if len(label) <= placement.LabelBytesMax && len(labels) < placement.MemberLabelsMax {
+			labels[label] = c.ids[name]
+		}
+		k.Activate = c.delay(k.Activate)
+		kinds[name] = k
+	}
+	if len(c.ids) > 0 {
+		config.Kinds, config.Labels = kinds, labels
+	}
+	return c
+}
+
+// delay returns a function that calls activate only after the check has passed.
+func (c *tableCheck) delay(activate func(context.Context, *Activation) error) func(context.Context, *Activation) error {
+	return func(ctx context.Context, a *Activation) error {
+		select {
+		case <-c.done:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		if c.err != nil || activate == nil {
+			return c.err
+		}
+		return activate(ctx, a)
+	}
+}
+
+// run checks a member that has just joined. If that fails, the member leaves.
+func (c *tableCheck) run(ctx context.Context, m *Member) error {
+	if len(c.ids) == 0 {
+		return nil
+	}
+	c.err = c.await(ctx, m)
+	close(c.done)
+	if c.err != nil {
+		m.EndLinger()
+		_ = m.Leave(ctx) // otherwise its lease ends
+		m.Close()
+	}
+	return c.err
+}
+
+// await repeats the comparison until its result is final, or ctx is done.
+func (c *tableCheck) await(ctx context.Context, m *Member) error {
+	var cause error
+	for {
+		isFinal, err := c.compare(ctx, m)
+		if isFinal {
+			return err
+		}
+		if cause == nil || ctx.Err() == nil { // a canceled call says less than the one before it
+			cause = err
+		}
+		if !ctxtime.Wait(ctx, tablePollInterval) || m.ctx.Err() != nil || m.client.conn.closed.Load() {
+			return cause
+		}
+	}
+}
+
+// compare returns an error if the oldest member of a kind has another table. Only the oldest counts, because
+// a younger one may be about to fail this check itself.
+func (c *tableCheck) compare(ctx context.Context, m *Member) (isFinal bool, _ error) {
+	var live []*apiv1.Member
+	err := m.client.visitMembers(ctx, func(other *apiv1.Member) {
+		if other.State == apiv1.Member_LIVE {
+			live = append(live, other)
+		}
+	})
+	if err != nil {
+		return false, fmt.Errorf("join: list the members to compare their tables: %w", err)
+	}
+	slices.SortFunc(live, func(a, b *apiv1.Member) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
+	for _, kind := range slices.Sorted(maps.Keys(c.ids)) {
+		label := tableLabelPrefix + kind
+		i := slices.IndexFunc(live, func(other *apiv1.Member) bool { return other.Labels[label] != "" })
+		if i < 0 || live[i].Labels[label] == c.ids[kind] {
+			continue
+		}
+		oldest := live[i]
+		mayBeStopping := oldest.Cordoned // a member that lingers or hands over cordons itself
+		return !mayBeStopping, fmt.Errorf("%w: join: kind %s has another table here (ID %s) than on member %s (ID %s); "+
+			"give all processes the same database, or a full copy of it", ErrInvalid, kind, c.ids[kind], oldest.Name, oldest.Labels[label])
+	}
+	return true, nil
+}
