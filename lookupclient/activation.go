@@ -92,7 +92,13 @@ type Activation struct {
 //
 // Like [Activation.Check], the context's Err method reads the clock. After a process pause, its
 // Done channel may close slightly later than Err reports the expiry.
-func (a *Activation) Context() context.Context { return a.scope.Context() }
+//
+// Work that uses this context may outlast its request, so the default of [Kind.IdleTimeout] no longer
+// stops the activation. A handler should use its own context.
+func (a *Activation) Context() context.Context {
+	a.markLivesInMemory()
+	return a.scope.Context()
+}
 
 // Check returns nil if the activation may act right now, and otherwise the reason why not.
 //

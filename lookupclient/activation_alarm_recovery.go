@@ -1,7 +1,6 @@
 package lookupclient
 
 import (
-	"context"
 	"errors"
 	"reflect"
 	"time"
@@ -30,7 +29,7 @@ func (t *activationTable) reserveAlarmRecovery(a *Activation) *request {
 	if isDue || t.host.alarms.hasCall(a) {
 		return nil // the leader orders a call, and repeats it until it succeeds
 	}
-	r := newRequest(context.Background(), a, modeInternal)
+	r := newAlarmRequest(a)
 	r.keepsTurn = true
 	if _, err := a.enqueue(r); err != nil { // the activation is stopping
 		r.Close()
@@ -45,10 +44,10 @@ func (a *Activation) recoverAlarm(r *request) {
 	at, err := a.recoverAlarmInTurn(r)
 	for err != nil && !errors.Is(err, ErrFenced) {
 		a.host().warnings.callbackFailed("cannot set the alarm for a stored deadline", a.Identity, err)
-		if !ctxtime.Wait(a.Context(), alarmRecoveryBackoff) || a.alarmBound.Disabled() {
+		if !ctxtime.Wait(a.scope.Context(), alarmRecoveryBackoff) || a.alarmBound.Disabled() {
 			return
 		}
-		err = a.WakeBy(a.Context(), at)
+		err = a.WakeBy(a.scope.Context(), at)
 	}
 }
 
@@ -77,7 +76,7 @@ func (a *Activation) callAndSetAlarm(r *request) (at time.Time, _ error) {
 	default:
 		at = time.UnixMilli(nextMs)
 	}
-	return at, a.WakeBy(a.Context(), at) // Kind.HandlerTimeout may have canceled r
+	return at, a.WakeBy(a.scope.Context(), at) // Kind.HandlerTimeout may have canceled r
 }
 
 // callAlarmOnLoad applies Kind.HandlerTimeout, as serve does for the other calls of Kind.Alarm.

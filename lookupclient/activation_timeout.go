@@ -47,7 +47,7 @@ func startHandlerTimer(r *request) *handlerTimer { return startTransferTimer(r, 
 
 // startTransferTimer is like startHandlerTimer, for code that may wait for a client. transfer may be nil.
 func startTransferTimer(r *request, transfer routing.Transfer) *handlerTimer {
-	limit := r.activation.kind.HandlerTimeout
+	limit := r.limit
 	if limit == 0 || r.mode == modeSubscriber {
 		return nil
 	}
@@ -92,7 +92,7 @@ func (t *handlerTimer) resume(isNewTurn bool) {
 	}
 	left := t.deadline.Sub(t.pausedAt)
 	if isNewTurn && t.stage == stageInTime {
-		left = t.request.activation.kind.HandlerTimeout
+		left = t.request.limit
 	}
 	t.pausedAt = time.Time{}
 	t.schedule(left)
@@ -122,8 +122,11 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 	}
 	a := t.request.activation
 	returnTime := max(a.kind.StopTimeout, returnTimeMin)
+	dependsOnClient := t.stage == stageInTime && t.transfer != nil && t.transfer.DependsOnClient(a.kind.HandlerTimeout)
 	switch {
-	case t.stage == stageInTime && t.transfer != nil && t.transfer.DependsOnClient(a.kind.HandlerTimeout):
+	case dependsOnClient && a.kind.hasDefaultHandlerTimeout && !a.hasQueuedRequests():
+		t.schedule(routing.StreamGrace) // the program has not asked for its streams to end
+	case dependsOnClient:
 		t.stage, t.cutAt = stageCanceled, time.Now().Add(a.kind.StopTimeout)
 		t.request.Cancel(cause)
 		t.schedule(routing.StreamGrace)

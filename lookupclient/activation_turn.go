@@ -57,7 +57,11 @@ type requestGate struct {
 	// abandoned indicates that the member has stopped waiting for the requests.
 	abandoned bool
 	// unused indicates that only calls of Activation.Do keep the activation from being passivated.
-	unused   bool
+	unused bool
+	// livesInMemory and sockets exempt the activation from the default Kind.IdleTimeout.
+	livesInMemory bool
+	sockets       int32 // upgraded connections, which may outlast their handlers
+
 	wakes    uint32        // counts the calls of Activation.WakeBy
 	stopping chan struct{} // nil until Activation.Stopping is called
 	stuck    *stuckQueue   // nil unless requests wait for a handler that has timed out

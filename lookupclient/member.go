@@ -48,9 +48,9 @@ type MemberConfig struct {
 	// [Member.EndLinger] once the others have.
 	LingerKept bool
 	// HandOver is how long Leave may take, after Linger, to start its busy identities on other members. It
-	// moves them in waves, ahead of their requests, and serves the rest meanwhile. With zero, the next
+	// moves them in waves, ahead of their requests, and serves the rest meanwhile. With [Never], the next
 	// request for each identity places it. The last save can be this much later, so add it to the
-	// process's grace period. 10s suits most services; the maximum is [LingerMax].
+	// process's grace period. The default is Never, except in package service; the maximum is [LingerMax].
 	//
 	// An identity is busy if it has a subscriber, or was used twice in the last minute, a second apart.
 	// Kinds that have a capacity, prefer local members or settle on placement are not handed over.
@@ -186,6 +186,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		return nil, errClientClosed
 	}
 	c.replaceWildcard(ctx, &config)
+	config.applyDefaults()
 	if err := config.validate(); err != nil {
 		return nil, &Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error(), err: err}
 	}

@@ -75,7 +75,7 @@ func (m *Member) Do(
 	}
 	m.busy.Observe(id)
 	m.loop.requestCounts.Observe(a.Identity) // id may refer to the memory of a request
-	return a.serve(ctx, modeCall, handler)
+	return a.serve(newRequest(ctx, a, modeCall), handler)
 }
 
 // Subscribe is like [Member.Do], for a handler that serves a stream for as long as the activation
@@ -95,7 +95,7 @@ func (m *Member) Subscribe(
 	if err != nil {
 		return err
 	}
-	return a.serve(ctx, modeSubscriber, handler)
+	return a.serve(newRequest(ctx, a, modeSubscriber), handler)
 }
 
 // Do runs handler like a request of [Member.Do] for this activation, and returns the same errors.
@@ -118,7 +118,8 @@ func (a *Activation) Do(ctx context.Context, handler func(ctx context.Context, a
 		ctx, release = a.outlastStop(ctx)
 		defer release()
 	}
-	return a.serve(ctx, modeInternal, handler)
+	a.warnIfDroppedByDefault()
+	return a.serve(newRequest(ctx, a, modeInternal), handler)
 }
 
 // outlastStop returns a context like parent, except that it ignores a cancellation once a has begun
@@ -141,9 +142,9 @@ func (a *Activation) outlastStop(parent context.Context) (_ context.Context, rel
 	}
 }
 
-// serve runs handler once the activation has admitted it.
-func (a *Activation) serve(ctx context.Context, mode requestMode, handler func(ctx context.Context, a *Activation) error) (err error) {
-	r := newRequest(ctx, a, mode)
+// serve runs handler once the activation has admitted r.
+func (a *Activation) serve(r *request, handler func(ctx context.Context, a *Activation) error) (err error) {
+	ctx, mode := r.Parent, r.mode
 	defer r.Close()
 	timer := a.kind.metrics.timeRequest(mode)
 	err = a.admit(r)

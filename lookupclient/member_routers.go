@@ -12,6 +12,8 @@ import (
 
 func init() {
 	routing.HostOf = func(member any) routing.Host { return routerHost{member.(*Member)} }
+	routing.ContextOf = func(a routing.Activation) context.Context { return a.(*Activation).scope.Context() }
+	routing.AddSockets = func(a routing.Activation, delta int32) { a.(*Activation).addSockets(delta) }
 }
 
 // routerHost implements [routing.Host] for the routers that serve a member's requests.

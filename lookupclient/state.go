@@ -89,7 +89,8 @@ var errStateUnknown = errors.New("a write has failed, so the state in memory may
 
 // Kind returns k as a [Kind.Serial] kind whose activations claim and load their value. If k has an
 // Activate, that runs afterwards, and may call Get. [Activation.Value] remains free for other uses.
-// A kind can have only one State.
+// A kind can have only one State. Without Run and Deactivate, [Kind.IdleTimeout] and [Kind.HandlerTimeout]
+// then have defaults.
 //
 // If k has an Alarm and the loaded value is not zero, the activation's first turn calls Alarm, and
 // sets the alarm for the result. That recovers a stored deadline whose alarm a restore has lost.
@@ -124,6 +125,9 @@ func (s *State[T]) load(ctx context.Context, a *Activation) error {
 	a.mayHaveDeadline = !reflect.ValueOf(&v).Elem().IsZero()
 	if s.Prepare != nil {
 		s.Prepare(a.Identity, &v)
+	}
+	if s.KeepWritten {
+		a.markLivesInMemory()
 	}
 	cell := &stateCell[T]{state: s}
 	cell.value.Store(&v)
@@ -288,7 +292,7 @@ func (c *stateCell[T]) commit(ctx context.Context, a *Activation, v T, intact bo
 // write calls Write with a context that only the timeout and the end of a can cancel. It returns
 // the value that the next owner will load.
 func (s *State[T]) write(ctx context.Context, a *Activation, v T) (loaded T, err error) {
-	lifetime := a.Context()
+	lifetime := a.scope.Context()
 	if a.state() == stateDeactivating {
 		lifetime = ctx // the activation's context is already canceled
 	}

@@ -19,6 +19,7 @@ const kind = "shopping-cart"
 // register makes a process host carts, and serve each request on the owner of its cart.
 func (s *shop) register(process *service.Service) {
 	s.carts = &lookupclient.State[cart]{Claim: s.claim, Write: s.write}
+	// The default IdleTimeout would spare a cart, because its feed is only in memory.
 	process.Host(kind, s.carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute, Activate: openFeed, Alarm: s.expire}))
 	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
 		process.Handle(method+" /carts/{key...}", kind, s.serve)

@@ -54,7 +54,8 @@ func startDeployment(t *testing.T) *deployment {
 		p.Admin = d.Address()
 		p.Process = d.Command(fmt.Sprint("w", i+1), d.Path("wallet"))
 		p.Cmd.Env = append(p.Cmd.Env, variables...)
-		p.Cmd.Env = append(p.Cmd.Env, "LISTEN="+p.listen, "PEER_LISTEN="+p.peerListen, "ADMIN_LISTEN="+p.Admin)
+		wildcard := strings.TrimPrefix(p.listen, "127.0.0.1") // on loopback, a service has no ShutdownDelay
+		p.Cmd.Env = append(p.Cmd.Env, "LISTEN="+wildcard, "PEER_LISTEN="+p.peerListen, "ADMIN_LISTEN="+p.Admin)
 		p.Start()
 		d.processes = append(d.processes, p)
 	}

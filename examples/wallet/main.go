@@ -11,7 +11,6 @@ import (
 	"log"
 	"net/http"
 	"os"
-	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 
@@ -60,25 +59,20 @@ func newService(ctx context.Context, db *sql.DB, check func(context.Context) err
 		return nil, err
 	}
 	s := &service.Service{
-		Listen:        cmp.Or(os.Getenv("LISTEN"), ":8080"),
-		PeerListen:    cmp.Or(os.Getenv("PEER_LISTEN"), ":8081"),
-		AdminListen:   cmp.Or(os.Getenv("ADMIN_LISTEN"), ":8082"),
-		ShutdownDelay: 5 * time.Second,
-		MaxInFlight:   1000,
-		HealthCheck:   check,
-		Metrics:       prommetrics.New(),
+		Listen:      cmp.Or(os.Getenv("LISTEN"), ":8080"),
+		PeerListen:  cmp.Or(os.Getenv("PEER_LISTEN"), ":8081"),
+		AdminListen: cmp.Or(os.Getenv("ADMIN_LISTEN"), ":8082"),
+		MaxInFlight: 1000,
+		HealthCheck: check,
+		Metrics:     prommetrics.New(),
 	}
 	s.Member.RunDir = os.Getenv("RUN_DIR")
-	s.Member.HandOver = 10 * time.Second
-	kind := lookupclient.Kind{IdleTimeout: 10 * time.Minute, HandlerTimeout: 30 * time.Second}
-	kind.AlarmTimeout = kind.HandlerTimeout / 2 // so that a long outbox is not taken for a stuck handler
 
 	b, err := openBank(ctx, s, db, wallets)
 	if err != nil {
 		return nil, err
 	}
-	kind.Alarm = b.deliver
-	s.Host("wallet", wallets.Kind(kind))
+	s.Host("wallet", wallets.Kind(lookupclient.Kind{Alarm: b.deliver}))
 	s.Handle("GET /wallets/{key}/balance", "wallet", b.serveBalance)
 	s.Handle("POST /wallets/{key}/payments", "wallet", withTransfer(b.pay))
 	s.HandlePeer("POST /credit/{key...}", "wallet", withTransfer(b.credit))

@@ -40,7 +40,9 @@ func newUpgradedConn(x *exchange, conn net.Conn, buffers *bufio.ReadWriter) *upg
 	if t := httpproxy.TunnelOf(x.in.Context()); t != nil {
 		cancel = t.End // which does not retain the request
 	}
+	route.AddSockets(c.activation, 1)
 	go func() {
+		defer route.AddSockets(c.activation, -1)
 		if route.AwaitStreamEnd(c.activation, c.closed, nil) {
 			cancel()
 			_ = c.Close()

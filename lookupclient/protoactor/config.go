@@ -48,7 +48,7 @@ func (c Config) validate() error {
 	if shortest := min(c.StartTimeout, c.StopTimeout, c.LeaveTimeout); shortest < time.Millisecond {
 		return fmt.Errorf("invalid timeout %v: StartTimeout, StopTimeout and LeaveTimeout must be zero, or at least 1ms", shortest)
 	}
-	if c.Member.HandOver != 0 { // messages bypass Member.Do, so no grain would count as busy
+	if c.Member.HandOver > 0 { // messages bypass Member.Do, so no grain would count as busy
 		return fmt.Errorf("invalid Member.HandOver %v: grains cannot be handed over, so it must be zero", c.Member.HandOver)
 	}
 	return nil

@@ -68,6 +68,7 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 	}
 
 	memberConfig := s.Member
+	memberConfig.HandOver = s.handOver()
 	memberConfig.Address = cmp.Or(memberConfig.Address, ports.peer.listener.Addr().String())
 	memberConfig.Name = cmp.Or(memberConfig.Name, defaultName(memberConfig.Address))
 	if err := s.join(running, s.newRouter(client, trust), memberConfig); err != nil {
@@ -79,7 +80,6 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 		config.Logger.Warn("the cluster has TLS, but this process reaches the others without it, " +
 			"and cannot work with any that have PeerListen; set PeerListen on all")
 	}
-	s.logChecklist(config.Logger, ports.public.listener.Addr(), ports.peer.listener.Addr())
 
 	health.member.Store(router.Member) // the ports already queue connections
 	monitor := s.newMonitor(router.Member, trust)
@@ -97,10 +97,10 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 			"member", string(memberConfig.Name), "listen", ports.public.listener.Addr().String(), "peer_url", peerURL)
 	}
 
-	var delay time.Duration // after a failure, the process cannot be relied on to forward
+	var delay shutdownDelay // after a failure, the process cannot be relied on to forward
 	select {
 	case <-running.Done():
-		delay = s.ShutdownDelay
+		delay = s.shutdownDelay(ports.public.listener.Addr())
 	case err = <-ports.failed:
 	case <-router.Member.Done():
 	}
@@ -149,7 +149,7 @@ func (s *Service) serveRequests(running context.Context, p *ports, trust *peertl
 		if at == p.peer {
 			httpproxy.CloseUnusedAtShutdown(at.server)
 		}
-		if s.ShutdownDelay > 0 {
+		if s.shutdownDelay(p.public.listener.Addr()).afterLeave > 0 {
 			handler = httpproxy.CloseAfter(running, at == p.peer, handler)
 		}
 		p.serve(at, handler)
@@ -165,14 +165,15 @@ func (s *Service) serveRequests(running context.Context, p *ports, trust *peertl
 }
 
 // stop shuts the process down gracefully. It forwards requests until the last step.
-func (s *Service) stop(ctx context.Context, p *ports, delay time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, s.Member.Linger+s.Member.HandOver+delay+stopTimeout)
+func (s *Service) stop(ctx context.Context, p *ports, delay shutdownDelay) error {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, s.Member.Linger+s.handOver()+delay.afterLeave+stopTimeout)
 	defer cancel()
 	router := s.Router()
 	leaveErr := leave(ctx, router.Member)
 	// Load balancers must notice that /readyz fails, and other processes that the identities have
 	// moved. Closing a port resets the requests that are arriving at it.
-	ctxtime.Sleep(ctx, delay)
+	ctxtime.Sleep(ctx, delay.rest(time.Since(began)))
 	streamsErr := router.Shutdown(ctx)
 	return errors.Join(leaveErr, streamsErr, p.shutdown(ctx))
 }

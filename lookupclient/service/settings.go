@@ -48,8 +48,8 @@ func (s *Service) validate() error {
 	if s.UserRemoteAddr && s.PeerListen == "" {
 		invalid("UserRemoteAddr needs PeerListen")
 	}
-	if s.ShutdownDelay < 0 || s.ShutdownDelay > shutdownDelayMax {
-		invalid("invalid ShutdownDelay %v: must be between 0 and %v", s.ShutdownDelay, shutdownDelayMax)
+	if s.ShutdownDelay < lookupclient.Never || s.ShutdownDelay > shutdownDelayMax {
+		invalid("invalid ShutdownDelay %v: must be Never, or between 0 and %v", s.ShutdownDelay, shutdownDelayMax)
 	}
 	if s.MaxInFlight < 0 {
 		invalid("invalid MaxInFlight %d: must not be negative", s.MaxInFlight)

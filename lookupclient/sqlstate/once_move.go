@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
+	"github.com/berth/berth/lookupclient/internal/route"
 )
 
 // This file decides when receipts move from the value to the table.
@@ -106,7 +107,7 @@ func (c *onceCall) startMove(ctx context.Context, m *receiptMover, movable Recei
 func (c *onceCall) warnOfFailedMove(err error) {
 	id := c.activation.Identity
 	if suppressed, ok := c.table.moveWarnings.AllowCount(id.Kind); ok {
-		logger := ctxlog.From(c.activation.Context())
+		logger := ctxlog.From(route.ContextOf(c.activation))
 		logger.Warn("cannot move receipts", "kind", id.Kind, "identity", id.String(), "error", err, "more", suppressed)
 	}
 }

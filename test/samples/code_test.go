@@ -80,7 +80,7 @@ func Host(db *sql.DB, epoch placement.Epoch, item string) error {
 	}
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
 		Name: "shop-1", Address: "10.0.0.5:9000",
-		Kinds: map[string]lookupclient.Kind{"cart": carts.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute})},
+		Kinds: map[string]lookupclient.Kind{"cart": carts.Kind(lookupclient.Kind{})},
 	})
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func SaveOnStop(kind *lookupclient.Kind) {
 	}
 }
 
-// LimitLoad is in docs/service.md.
+// LimitLoad is in docs/performance.md.
 func LimitLoad(s *service.Service) {
 	s.MaxInFlight = 1000 // about what one process completes in a second
 }
@@ -135,7 +135,6 @@ func SetAlarm(a *lookupclient.Activation, carts *lookupclient.State[Cart]) (Cart
 // HandleAlarm is in docs/alarms.md.
 func HandleAlarm(carts *lookupclient.State[Cart]) lookupclient.Kind {
 	kind := carts.Kind(lookupclient.Kind{
-		IdleTimeout: 10 * time.Minute,
 		Alarm: func(ctx context.Context, a *lookupclient.Activation) (time.Time, error) {
 			cart, err := carts.Get(a)
 			if err != nil || cart.Expires.IsZero() || time.Now().Before(cart.Expires) {

@@ -9,7 +9,6 @@ import (
 	"log"
 	"net/http"
 	"os"
-	"time"
 
 	_ "modernc.org/sqlite"
 
@@ -28,7 +27,7 @@ func main() {
 		log.Fatal(err)
 	}
 	s := service.Service{Listen: os.Getenv("LISTEN")}
-	s.Host("counter", counters.Kind(lookupclient.Kind{IdleTimeout: 10 * time.Minute}))
+	s.Host("counter", counters.Kind(lookupclient.Kind{}))
 	s.Handle("POST /counters/{key}", "counter", func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
 		n, err := counters.Update(r.Context(), a, func(n *int) error { *n++; return nil })
 		if err != nil {

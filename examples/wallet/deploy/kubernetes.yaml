@@ -8,7 +8,7 @@ spec:
   template:
     metadata: {labels: {app: wallet}}
     spec:
-      terminationGracePeriodSeconds: 50 # a shutdown can take 30 s more than HandOver and ShutdownDelay
+      terminationGracePeriodSeconds: 40 # a shutdown can take 36 s, if requests are slow
       securityContext: {runAsUser: 1000, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: wallet

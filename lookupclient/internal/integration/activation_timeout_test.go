@@ -149,22 +149,23 @@ func TestHandlerTimeout_MaxQueuedLimitsOnlySerialKinds(t *testing.T) {
 func TestHandlerTimeout_Alarms(t *testing.T) {
 	causes := make(chan error, 2)
 	s := counter(func(context.Context) error { return nil })
-	alarm := func(ctx context.Context, _ *lookupclient.Activation) (time.Time, error) {
+	alarm := func(ctx context.Context, a *lookupclient.Activation) (time.Time, error) {
 		if len(causes) < cap(causes) {
-			<-ctx.Done()
-			causes <- context.Cause(ctx)
+			<-a.Stopping() // it ignores AlarmTimeout
+			causes <- a.Do(context.Background(), noWork)
 		}
 		return time.Time{}, ctx.Err()
 	}
 	runAlarmLab(t, 1, func(l *alarmLab) {
-		l.join(map[string]lookupclient.Kind{"cart": s.Kind(lookupclient.Kind{Alarm: alarm, HandlerTimeout: time.Second})})
+		kind := lookupclient.Kind{Alarm: alarm, HandlerTimeout: time.Second, AlarmTimeout: time.Second, StopTimeout: time.Second}
+		l.join(map[string]lookupclient.Kind{"cart": s.Kind(kind)})
 		h := &cartHost{Member: l.member, t: l.T, client: l.cluster.Client()}
 		l.do("cart", "1", inSequence(batching(s, addOne, new(int)), stop))
 		time.Sleep(time.Second)
 		h.place(1)
 		time.Sleep(30 * time.Second)
 		if len(causes) != 2 {
-			l.Fatalf("got %d canceled calls, want 2", len(causes))
+			l.Fatalf("got %d stuck calls, want 2", len(causes))
 		}
 		for range 2 {
 			if err := <-causes; !errors.Is(err, lookupclient.ErrHandlerTimeout) {

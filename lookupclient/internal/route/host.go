@@ -31,5 +31,12 @@ type Host interface {
 	Stopping(ctx context.Context, id placement.Identity, epoch placement.Epoch) (<-chan struct{}, error)
 }
 
-// HostOf returns the Host of a *lookupclient.Member. That package sets it.
-var HostOf func(member any) Host
+// Package lookupclient sets these.
+var (
+	// HostOf returns the Host of a *lookupclient.Member.
+	HostOf func(member any) Host
+	// ContextOf is Activation.Context for berth's own packages. It leaves the default IdleTimeout on.
+	ContextOf func(a Activation) context.Context
+	// AddSockets counts an activation's upgraded connections, which the default IdleTimeout must not close.
+	AddSockets func(a Activation, delta int32)
+)

@@ -16,7 +16,6 @@ var ErrStreamEnded = errors.New("the stream has ended, because its activation is
 // Activation is the part of lookupclient.Activation that limits a stream's lifetime.
 type Activation interface {
 	Stopping() <-chan struct{}
-	Context() context.Context
 	LeaseLeft() time.Duration
 }
 
@@ -26,7 +25,7 @@ type Activation interface {
 // If extend is not nil, it is called when the stop begins, and at the end of each grace period. It
 // reports whether the stream has earned another one since the previous call.
 func AwaitStreamEnd(a Activation, done <-chan struct{}, extend func() bool) bool {
-	canceled := a.Context().Done()
+	canceled := ContextOf(a).Done()
 	select {
 	case <-done:
 		return false

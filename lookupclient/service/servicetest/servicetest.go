@@ -82,7 +82,7 @@ func adaptSettings(t testing.TB, cluster *lookuptest.Cluster, name string, s *se
 	if s.PeerListen != "" || s.Trust == nil {
 		s.PeerListen = freeport.Address(t)
 	}
-	s.ShutdownDelay = 0
+	s.ShutdownDelay = lookupclient.Never
 
 	s.Member.Name = placement.MemberID(name)
 	s.Member.Address = ""

@@ -15,7 +15,7 @@ import (
 	"github.com/berth/berth/internal/proctest"
 )
 
-// This file measures rollouts with and without MemberConfig.HandOver. The speed of a shared machine drifts
+// This file measures rollouts with the defaults, and of the last release with its recommended settings. The speed of a shared machine drifts
 // within minutes, so each round has both, in random order, and each rollout records the processors' load.
 
 var (
@@ -35,10 +35,9 @@ const (
 	loadStep, loadSteps = 0.2, 6
 )
 
-// The two share their kind and their keys, so that one can replace the other.
 var (
-	withoutHandOver = variant{name: "rollout", argument: "production", strategy: "balanced"}
-	withHandOver    = variant{name: "rollout", argument: "hand-over", strategy: "balanced"}
+	rolloutDefaults = variant{name: "defaults", argument: "production", strategy: "balanced"}
+	rolloutReleased = variant{name: "released-rollout", argument: "production", strategy: "balanced", isReleased: true}
 )
 
 // rolloutResult describes the requests of one rollout.
@@ -59,42 +58,42 @@ func BenchmarkRollout(b *testing.B) {
 	b.Run("linger", func(b *testing.B) { compareLingers(b, s) })
 }
 
-// rollouts is a service that goes through a series of rollouts, in pairs.
-type rollouts struct {
-	*openLoop
-	order []variant // the processes that run now have the first
-}
-
-// newRollouts starts a service. If rate is zero, it finds one.
-func newRollouts(b *testing.B, s *site, pairs int, rate float64) *rollouts {
-	var order []variant
-	for range pairs {
-		order = append(order, shuffled(withoutHandOver, withHandOver)...)
-	}
-	l := newOpenLoop(s.deployFleet(b, order[0], rolloutProcesses), rate, *rolloutKeys)
+// newRolloutLoop starts a service, and activates its keys. If rate is zero, it finds one.
+func newRolloutLoop(b *testing.B, s *site, v variant, rate float64) *openLoop {
+	l := newOpenLoop(s.deployFleet(b, v, rolloutProcesses), rate, *rolloutKeys)
 	l.activateAll()
 	if rate == 0 {
 		l.calibrate()
 	}
-	return &rollouts{l, append(order, withoutHandOver)}
+	return l
 }
 
-// nextPair measures two rollouts. It is the old processes that hand over, so each rollout installs the
-// variant of the next.
+// rollouts is two services that take turns with their rollouts, at the same rate.
+type rollouts struct {
+	loops []*openLoop
+	rate  float64
+}
+
+// newRollouts starts the services. If rate is zero, the last release sets it.
+func newRollouts(b *testing.B, s *site, rate float64) *rollouts {
+	released := newRolloutLoop(b, s, rolloutReleased, rate)
+	defaults := newRolloutLoop(b, s, rolloutDefaults, released.rate)
+	return &rollouts{[]*openLoop{released, defaults}, released.rate}
+}
+
+// nextPair measures a rollout of each service.
 func (r *rollouts) nextPair(b *testing.B) map[variant]rolloutResult {
 	results := map[variant]rolloutResult{}
-	for range 2 {
-		old := r.order[0]
-		r.order = r.order[1:]
-		r.service.variant = r.order[0]
-		results[old] = r.measureRollout(b, old.argument)
+	for _, l := range shuffled(r.loops...) {
+		l.rate = r.rate
+		results[l.service.variant] = l.measureRollout(b, l.service.name)
 	}
 	return results
 }
 
 // compareRollouts reports the medians of paired rounds, and returns their rate.
 func compareRollouts(b *testing.B, s *site, rate float64) float64 {
-	r := newRollouts(b, s, *rounds, rate)
+	r := newRollouts(b, s, rate)
 	stateless := newOpenLoop(s.deployFleet(b, oneStatement, rolloutProcesses), r.rate, *rolloutKeys)
 	results := map[variant][]rolloutResult{}
 	var slowRatios []float64
@@ -104,7 +103,7 @@ func compareRollouts(b *testing.B, s *site, rate float64) float64 {
 		for v, result := range pair {
 			results[v] = append(results[v], result)
 		}
-		slowRatios = append(slowRatios, float64(pair[withHandOver].slow)/float64(max(1, pair[withoutHandOver].slow)))
+		slowRatios = append(slowRatios, float64(pair[rolloutDefaults].slow)/float64(max(1, pair[rolloutReleased].slow)))
 	}
 	for v, list := range results {
 		var failed int
@@ -113,28 +112,28 @@ func compareRollouts(b *testing.B, s *site, rate float64) float64 {
 			failed += x.failed
 			busy, slow, p99 = append(busy, x.busyPercent), append(slow, float64(x.slow)), append(p99, x.p99.Seconds())
 		}
-		b.ReportMetric(float64(failed), v.argument+"-failed")
-		b.ReportMetric(median(busy), v.argument+"-%busy")
-		b.ReportMetric(median(slow), v.argument+"-slow")
-		b.ReportMetric(median(p99), v.argument+"-p99-s")
-		b.ReportMetric(slices.Max(p99), v.argument+"-worst-p99-s")
+		b.ReportMetric(float64(failed), v.name+"-failed")
+		b.ReportMetric(median(busy), v.name+"-%busy")
+		b.ReportMetric(median(slow), v.name+"-slow")
+		b.ReportMetric(median(p99), v.name+"-p99-s")
+		b.ReportMetric(slices.Max(p99), v.name+"-worst-p99-s")
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(r.rate, "writes/s")
-	b.ReportMetric(median(slowRatios), "slow-with/without")
+	b.ReportMetric(median(slowRatios), "slow-defaults/released")
 	return r.rate
 }
 
 // findRolloutLimits raises the load until a rollout of each variant has failed a request, and reports those rates.
 func findRolloutLimits(b *testing.B, s *site, rate float64) {
-	r := newRollouts(b, s, loadSteps, rate)
+	r := newRollouts(b, s, rate)
 	first, hasFailed := r.rate, map[variant]bool{}
 	for step := 1; step <= loadSteps && len(hasFailed) < 2; step++ {
 		r.rate = first * (1 + loadStep*float64(step))
 		for v, result := range r.nextPair(b) {
 			if result.failed > 0 && !hasFailed[v] {
 				hasFailed[v] = true
-				b.ReportMetric(r.rate, v.argument+"-fails-at/s")
+				b.ReportMetric(r.rate, v.name+"-fails-at/s")
 			}
 		}
 	}
@@ -173,7 +172,7 @@ func (l *openLoop) measureRollout(b *testing.B, name string) (r rolloutResult) {
 	p := merge(t.seconds[leadTime/time.Second:])
 	r.took, r.p99 = t.eventEnd-leadTime, p.percentile(99)
 	r.requests, r.failed, r.slow = p.due, p.countFailures(), p.countSlow()
-	fmt.Printf("%-13s %5.0f/s, %2.0f%% busy before: %4.1fs, %6d requests, %5d failed, %5d over %v, p99 %v %v\n",
+	fmt.Printf("%-16s %5.0f/s, %2.0f%% busy before: %4.1fs, %6d requests, %5d failed, %5d over %v, p99 %v %v\n",
 		name, l.rate, r.busyPercent, r.took.Seconds(), r.requests, r.failed, r.slow, normalLatency, r.p99, p.failures)
 	return r
 }

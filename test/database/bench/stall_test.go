@@ -12,7 +12,7 @@ const stallLength = time.Second
 
 // measureStalls locks the table of a service under an open load, and reports the worst round.
 func measureStalls(b *testing.B, s *site, rate float64) {
-	l := newRollouts(b, s, 1, rate).openLoop
+	l := newRolloutLoop(b, s, rolloutDefaults, rate)
 	var failed int
 	var longest time.Duration
 	for range *rounds {

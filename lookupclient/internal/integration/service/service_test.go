@@ -170,7 +170,7 @@ func TestRun_Invalid(t *testing.T) {
 		"needs PeerListen":    func(s *service.Service) { s.HandlePeer("/{key}", "cart", nil) },
 		"PeerListen: listen":  func(s *service.Service) { s.PeerListen = "8081" },
 		"AdminListen: listen": func(s *service.Service) { s.AdminListen = ":99999" },
-		"ShutdownDelay":       func(s *service.Service) { s.ShutdownDelay = -1 },
+		"ShutdownDelay":       func(s *service.Service) { s.ShutdownDelay = -time.Second },
 		"needs AdminListen":   func(s *service.Service) { s.Metrics = prommetrics.New() },
 		"MeterProvider":       func(s *service.Service) { s.Metrics = prommetrics.New(); s.Client.MeterProvider = s.Metrics },
 		"only once":           func(s *service.Service) { start(t, s) },

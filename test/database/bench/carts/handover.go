@@ -10,23 +10,12 @@ import (
 	"github.com/berth/berth/lookupclient/service"
 )
 
-const handOver = 10 * time.Second
-
-func serveWithHandOver(p process) error {
-	s, err := newProductionService(p, lookupclient.Kind{})
-	if err != nil {
-		return err
-	}
-	s.Member.HandOver = handOver
-	return s.Run(context.Background())
-}
-
 // serveFromMemory counts in memory, and stores a count only when its activation stops.
 func serveFromMemory(p process) error {
 	p.db.SetMaxOpenConns(16)
 	s := &service.Service{Listen: p.address, ShutdownDelay: *delay}
 	s.Client = p.clientConfig()
-	s.Member.HandOver = handOver
+	s.Member.HandOver = 10 * time.Second // a kind with a Deactivate has none by default
 	s.Host(*kind, lookupclient.Kind{
 		Serial: true,
 		Activate: func(ctx context.Context, a *lookupclient.Activation) error {

@@ -25,7 +25,7 @@ var (
 	kind     = flag.String("kind", "cart", "kind of the identities")
 	runDir   = flag.String("run-dir", "", "run directory of the member")
 	admin    = flag.String("admin", "", "address of a member's /readyz")
-	delay    = flag.Duration("delay", time.Second, "a member's ShutdownDelay")
+	delay    = flag.Duration("delay", time.Second, "a member's ShutdownDelay, which has no default on loopback")
 	linger   = flag.Duration("linger", 0, "a member's Linger")
 	peer     = flag.String("peer", "", "a member's PeerListen, which then uses its TLS files")
 	tlsCert  = flag.String("tls-cert", "", "a member's certificate")
@@ -50,7 +50,6 @@ var variants = map[string]func(process) error{
 	"production":    serveProduction,
 	"hints":         serveWithHints,
 	"memory":        serveFromMemory,
-	"hand-over":     serveWithHandOver,
 }
 
 func main() {

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"flag"
 	"net/http"
+	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/service"
@@ -51,9 +52,12 @@ func serveProduction(p process) error {
 
 const maxInFlight = 1000
 
-var batches = flag.Bool("batch", false, "a production service calls Batch instead of Update")
+var (
+	batches    = flag.Bool("batch", false, "a production service calls Batch instead of Update")
+	isReleased = flag.Bool("released", false, "a production service has the settings that the last release's manual recommends")
+)
 
-// newProductionService returns a service with the settings that docs/service.md recommends.
+// newProductionService returns a service that follows the manual of its library.
 func newProductionService(p process, limits lookupclient.Kind) (*service.Service, error) {
 	carts, err := sqlstate.OpenWith[cart](context.Background(), p.db, sqlstate.Options{GroupCommit: true})
 	if err != nil {
@@ -67,8 +71,13 @@ func newProductionService(p process, limits lookupclient.Kind) (*service.Service
 	if *batches {
 		write = carts.Batch
 	}
+	if *isReleased {
+		limits.IdleTimeout, limits.HandlerTimeout = 10*time.Minute, 30*time.Second
+	}
 	s := newService(p, limits, carts, write)
-	s.MaxInFlight = maxInFlight
+	if *isReleased {
+		s.MaxInFlight, s.Member.HandOver = maxInFlight, 10*time.Second
+	}
 	s.HealthCheck = sqlstate.HealthCheck(p.db, checks, sqlstate.Options{})
 	return s, nil
 }
@@ -79,6 +88,6 @@ func serveWithHints(p process) error {
 	if err != nil {
 		return err
 	}
-	s.OwnerHints = true
+	s.OwnerHints, s.MaxInFlight = true, maxInFlight
 	return s.Run(context.Background())
 }
