@@ -281,11 +281,7 @@ func TestAgent_TLS(t *testing.T) {
 		t.Error("the port for agents served plain HTTP")
 	}
 
-	// The role member may not set the strategy that --create needs.
-	l.Must(labRequest("POST", gateway.Listen, "/docs/new").want(503))
-	l.Await("the advice", func() error { return wantEqual("logged", strings.Contains(a.Log(), "berth kind set doc"), true) })
-	_, err = l.Client.SetKind(t.Context(), "doc", lookupclient.KindUpdate{Strategy: "prefer-local"})
-	l.Must(errors.Join(err, labRequest("POST", gateway.Listen, "/docs/new").want(200)))
+	l.Must(labRequest("POST", gateway.Listen, "/docs/new").want(200)) // the role member suffices
 	l.Must(wantEqual("created keys", a.Metric(`berth_agent_created_keys_total{result="placed"}`), 1))
 
 	for flags, want := range map[string]int{"--role=client --kinds=": 200, "--role=reader --kinds=": 403, "--role=client --kinds=cart": 403} {

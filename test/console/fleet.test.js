@@ -221,22 +221,6 @@ test("a kind that is rebalanced by requests is judged by them", async () => {
   await page.unrouteAll({ behavior: "wait" });
 });
 
-test("the labels of --create hide no grouping", async () => {
-  const { page, sees, go } = tab;
-  await page.route(/v1\/members/, async (route) => {
-    const json = await (await route.fetch()).json();
-    for (const member of json.members) {
-      member.labels = { ...member.labels };
-      for (let n = 1; n <= 12; n++) member.labels[`berth.create.${n}`] = `kind${n}`;
-    }
-    await route.fulfill({ json });
-  });
-  await go("#/kind?name=cart");
-  await sees("h2", "Placements by member");
-  assert.deepEqual(await page.locator("[aria-label='Group by'] a").allTextContents(), ["member", "version", "zone"]);
-  await page.unrouteAll({ behavior: "wait" });
-});
-
 test("many members, in a narrow window", async () => {
   const { page, sees, go } = tab;
   await box.fleet(server, "-members", "70", "-first", "100", "-kinds", "game", "-placements", "700");

@@ -117,17 +117,10 @@ func (cmd *kindCmd) setKind(ctx context.Context, c *lookupclient.Client, req *ap
 
 // warnOfSetKind points out what req has broken for the members. k has the new settings.
 func (cmd *kindCmd) warnOfSetKind(ctx context.Context, c *lookupclient.Client, req *apiv1.SetKindRequest, k *apiv1.Kind) {
-	changed := createSettings{
-		strategy: req.Strategy != "", rebalance: req.Rebalance != nil, require: len(req.Require) > 0, minMembers: req.MinMembers != nil,
-	}
-	if changed == (createSettings{}) {
-		return
-	}
-	hosts, _ := cmd.listHosts(ctx, c) // the kind has changed, so an error only costs the warnings
-	if changed.require {
+	if len(req.Require) > 0 {
+		hosts, _ := cmd.listHosts(ctx, c) // the kind has changed, so an error only costs the warning
 		cmd.warnOfUnmetRequire(k, hosts)
 	}
-	cmd.warnOfBrokenCreate(k, changed, hosts)
 }
 
 func kindTable(r *output.Rows, kinds ...*apiv1.Kind) {

@@ -28,8 +28,7 @@ const (
 // kindStateKeys are the keys that berth kind list prints for a kind, and that are no settings.
 var kindStateKeys = []string{"members", "awaitsMembers"}
 
-// readKindFile returns the kinds in a file, or in stdin if path is "-". It fills in all defaults but
-// the strategy, whose default depends on the members: see [kindHosts.chooseStrategies].
+// readKindFile returns the kinds in a file, or in stdin if path is "-". It fills in all defaults.
 func readKindFile(path string, stdin io.Reader) (_ []*apiv1.Kind, err error) {
 	var root *yaml.Node
 	if path == "-" {
@@ -116,9 +115,7 @@ func (p *kindFileParser) parseKind(item *yaml.Node) *apiv1.Kind {
 			p.errorf(value, "invalid %s: %v", f.key, err)
 		}
 	}
-	strategy := settings.Strategy
 	settings.Normalize()
-	settings.Strategy = strategy
 	return kindSettings(name, settings)
 }
 

@@ -32,28 +32,22 @@ func newSettingsCache(client *lookupclient.Client) *settingsCache {
 	return &settingsCache{client: client, kinds: map[string]*cachedSettings{}}
 }
 
-// Store adds a kind, whose settings the caller has just read.
-func (c *settingsCache) Store(kind string, settings lookupclient.KindInfo) {
+// Get is like Load, but reads the settings of a kind that the cache lacks.
+func (c *settingsCache) Get(ctx context.Context, kind string) (lookupclient.KindInfo, error) {
+	if settings, ok := c.Load(kind); ok {
+		return settings, nil
+	}
+	settings, _, err := c.client.Kind(ctx, kind)
+	if err != nil {
+		return settings, err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.kinds[kind] = &cachedSettings{settings: settings, readAt: time.Now()}
+	return settings, nil
 }
 
-// Delete removes a kind.
-func (c *settingsCache) Delete(kind string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.kinds, kind)
-}
-
-// Clear removes all kinds.
-func (c *settingsCache) Clear() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	clear(c.kinds)
-}
-
-// Load returns the last known settings of a stored kind. It refreshes them in the background, because
+// Load returns the last known settings of a kind that Get has read. It refreshes them in the background, because
 // many requests create no key after all, and must not wait for the cluster.
 func (c *settingsCache) Load(kind string) (settings lookupclient.KindInfo, ok bool) {
 	c.mu.Lock()

@@ -5,7 +5,6 @@ package agent
 import (
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"strings"
 	"sync"
@@ -16,57 +15,54 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/lookuptest"
-	"github.com/berth/berth/placement"
 )
 
-func TestCreate_AnnouncesItsKinds(t *testing.T) {
-	full := map[string]string{}
-	for i := range placement.MemberLabelsMax {
-		full[fmt.Sprint("label", i)] = "x"
-	}
-	for name, test := range map[string]struct{ labels, want map[string]string }{
-		"no labels":    {nil, map[string]string{"berth.create.1": "doc"}},
-		"other labels": {map[string]string{"zone": "a"}, map[string]string{"zone": "a", "berth.create.1": "doc"}},
-		"no room":      {full, full},
-	} {
-		t.Run(name, func(t *testing.T) {
-			runLab(t, func(l *lab) {
-				a := l.newAgent("a1")
-				a.config.Routes = []string{"doc=/docs/{key}", "room=/rooms/{key}"}
-				a.config.Create = []string{"doc=POST /docs Id:{key}", "doc=POST /drafts Id:{key}"}
-				a.config.Member.Labels = test.labels
-				a.start()
-				list, err := apiv1.NewMembersClient(l.cluster.NewClient("operator").Conn()).ListMembers(l.Context(), &apiv1.ListMembersRequest{})
-				if err != nil {
-					l.Fatal(err)
-				}
-				if got := list.Members[0].Labels; !maps.Equal(got, test.want) {
-					l.Errorf("got the labels %v, want %v", got, test.want)
-				}
-			})
-		})
-	}
+func TestCreate_NeedsNoSettings(t *testing.T) {
+	runLab(t, func(l *lab) {
+		l.setDocKind(lookupclient.KindUpdate{Strategy: "balanced", Rebalance: new(true), MinMembers: new(3)})
+		a1 := l.newScriptedAgent("a1").start()
+		l.newScriptedAgent("a2").start()
+		for i := range 20 {
+			a1.wantCreator(fmt.Sprint(i), "a1")
+		}
+		l.newScriptedAgent("a3").start()
+		time.Sleep(10 * time.Minute) // for the rebalancer
+		for i := range 20 {
+			l.wantOwner(fmt.Sprint(i), "a1")
+		}
+		got, _, err := l.cluster.Client().Kind(l.Context(), "doc")
+		if got.Strategy != "balanced" || !got.Rebalance {
+			l.Errorf("got the settings %+v (%v), want those of the operator", got, err)
+		}
+	})
 }
 
-// While its service restarts, an agent has no member, so berth kind apply may reset the strategy.
-func TestCreate_ChecksStrategyAfterRestart(t *testing.T) {
+func TestCreate_SurvivesCordon(t *testing.T) {
 	runLab(t, func(l *lab) {
-		a, created := l.newAgent("a1"), 0
-		a.config.Create = []string{"doc=POST /docs Id:{key}"}
-		a.serve = func(w http.ResponseWriter, _ *http.Request) {
-			created++
-			w.Header().Set("Id", fmt.Sprint(created))
-		}
-		a.start().want(200, "POST", "/docs")
-		l.newAgent("a2").start()
-		a.process.Load().crash()
-		if _, err := l.cluster.NewClient("operator").SetKind(l.Context(), "doc", lookupclient.KindUpdate{Strategy: "rendezvous"}); err != nil {
-			l.Fatal(err)
-		}
-		l.await("the restart", func() bool { return l.count("a1 exec") == 2 && a.isReady() })
-		for range 20 {
-			a.want(200, "POST", "/docs")
-		}
+		a1 := l.newScriptedAgent("a1").start()
+		l.newScriptedAgent("a2").start()
+		members := apiv1.NewMembersClient(l.cluster.Client().Conn())
+		time.AfterFunc(time.Second, func() {
+			if _, err := members.CordonMember(l.Context(), &apiv1.CordonMemberRequest{Name: "a1"}); err != nil {
+				l.Error(err)
+			}
+		})
+		a1.wantCreator("running&wait=2s", "a1")
+		l.wantOwner("running", "a1")
+		a1.wantCreator("later", "a2")
+	})
+}
+
+// The cluster does not limit the keys that an agent places on itself.
+func TestCreate_KeyedRequestKeepsToCapacity(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newScriptedAgent("a1")
+		a.config.Create = []string{"doc=POST /docs/{original}/copy Id:{key}"}
+		a.config.Member.Capacity = 2
+		a.serve = func(w http.ResponseWriter, req *http.Request) { w.Header().Set("Id", req.URL.Query().Get("id")) }
+		a.start().want(200, "POST", "/docs/1/copy?id=2")
+		a.want(502, "POST", "/docs/1/copy?id=3")
+		a.want(200, "POST", "/docs/1/copy?id=2") // it needs no more room
 	})
 }
 
@@ -230,21 +226,6 @@ func TestCreate_SparesPeersThatAreFull(t *testing.T) {
 		a2.stop()
 		if got := strings.Count(a2.log.String(), "status=421"); got != 1 {
 			l.Errorf("a2 declined %d requests, want 1", got)
-		}
-	})
-}
-
-// An agent may lack the role to undo a change, so it must not try until a key has gone elsewhere.
-func TestCreate_LeavesHarmlessChanges(t *testing.T) {
-	runLab(t, func(l *lab) {
-		a1 := l.newScriptedAgent("a1").start()
-		l.newScriptedAgent("a2").start()
-		a1.wantCreator("1", "a1")
-		l.setDocKind(lookupclient.KindUpdate{Strategy: "rendezvous", Rebalance: new(true)}, a1)
-		a1.wantCreator("", "a1")
-		got, _, err := l.cluster.Client().Kind(l.Context(), "doc")
-		if got.Strategy != "rendezvous" || !got.Rebalance {
-			l.Errorf("got the settings %+v (%v), want those of the operator", got, err)
 		}
 	})
 }

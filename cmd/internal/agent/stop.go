@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -33,14 +34,36 @@ func (r *run) drain() (runState, error) {
 	if r.plan.SavesOnExit { // a request without a key would delay all keys
 		r.proxy.stopping.Store(true)
 	}
-	if !r.table.HasRotations() {
-		r.beginLeave() // the member lingers behind a cordon until EndLinger
-	}
-	for begin, changed := time.Now(), true; changed && !r.hooks.stuck.Load(); {
+	r.cordon()
+	begin := time.Now()
+	for changed := true; changed && !r.hooks.stuck.Load(); {
 		changed = r.waitForChange(r.drainTimeLeft(begin))
 	}
-	r.finishCreations(r.until(r.plan.Serve))
+	r.finishCreations(begin)
 	return stateLeaving, nil
+}
+
+// finishCreations waits for the running requests that may create a key, because a member that stops its
+// keys takes no new one. Those that were running at begin get as much time as any other request. So if
+// they outlast Serve, the run stops the keys instead of the member.
+func (r *run) finishCreations(begin time.Time) {
+	noneBefore := func(at time.Time) func() bool {
+		mayCreate := func(q *service.Request) bool {
+			return !q.Begin.After(at) && q.Responded.Load() == nil && accessOf(q.HTTP).target.Creation != nil
+		}
+		return func() bool {
+			return r.service.Retired.Err() != nil || (r.keys.Counts().Creations == 0 && !r.service.Requests.Any(mayCreate))
+		}
+	}
+	r.wait(r.until(max(r.plan.Serve, requestMargin)), noneBefore(time.Now()))
+	if noneBefore(begin)() {
+		return
+	}
+	r.prepareKeyStops()
+	for a := range maps.Collect(r.keys.All) {
+		a.Stop()
+	}
+	r.wait(min(r.until(r.plan.Save), r.plan.Requests), noneBefore(begin))
 }
 
 // drainTimeLeft returns how much longer the keys may be served. That ends with the last request that

@@ -2,10 +2,7 @@ package agent
 
 import (
 	"context"
-	"maps"
-	"time"
 
-	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/lookupclient"
 )
 
@@ -20,46 +17,26 @@ func (r *run) cordonAndLinger() (runState, error) {
 		r.wait(lookupclient.LingerMax, func() bool { return r.linger.ctx.Err() != nil || r.service.Retired.Err() != nil || done() })
 	}
 	r.creator.stop()
-	r.finishCreationsAtSignal()
 	if r.linger.limit == 0 {
 		return stateDraining, nil
 	}
-	// Without a cordon, the agent can still take rotated keys. Other agents send it no new ones,
-	// because they prefer themselves.
-	delaysCordon := r.table.HasRotations() && r.table.CreatesAllKinds()
-	lingerUntil(func() bool { return r.keys.Counts().Creations == 0 && !(delaysCordon && r.keys.CanFinish(true)) })
-	r.beginLeave()
+	lingerUntil(r.mayCordon)
+	r.cordon()
 	lingerUntil(func() bool {
-		onlyAlwaysOn := r.plan.SavesOnExit && !r.keys.CanFinish(false)
+		onlyAlwaysOn := r.plan.SavesOnExit && !r.keys.CanFinish()
 		keysFinished := r.hasLeft.Load() || onlyAlwaysOn || r.keys.HasOnlyRejected()
 		return keysFinished && r.hasNoKeylessRequest()
 	})
 	return stateDraining, nil
 }
 
-// finishCreationsAtSignal gives the requests that may create a key as much time as any other. The
-// member cannot leave meanwhile, so the run itself stops the keys when they may admit no more requests.
-func (r *run) finishCreationsAtSignal() {
-	limit := min(r.plan.Save, r.plan.Requests)
-	serveTime := r.linger.limit + max(r.plan.Serve, requestMargin)
-	if r.finishCreations(min(serveTime, limit)) || serveTime >= limit {
-		return
+// cordon makes the member linger behind a cordon until EndLinger, if it may.
+func (r *run) cordon() {
+	if r.mayCordon() {
+		r.beginLeave()
 	}
-	r.prepareKeyStops()
-	for a := range maps.Collect(r.keys.All) {
-		a.Stop()
-	}
-	r.finishCreations(limit - serveTime)
 }
 
-// finishCreations waits for the running requests that may create a key, and reports whether they have
-// finished. The cluster places no key on a member that is leaving.
-func (r *run) finishCreations(limit time.Duration) bool {
-	begin := time.Now()
-	mayCreate := func(q *service.Request) bool {
-		return !q.Begin.After(begin) && q.Responded.Load() == nil && accessOf(q.HTTP).target.Creation != nil
-	}
-	return r.wait(min(limit, r.plan.Requests), func() bool {
-		return r.service.Retired.Err() != nil || (r.keys.Counts().Creations == 0 && !r.service.Requests.Any(mayCreate))
-	})
-}
+// mayCordon reports whether the member would outlast the running creations. One that has no key leaves
+// immediately, so it must wait for those of requests without a key.
+func (r *run) mayCordon() bool { return r.keys.Counts().Creations == 0 }

@@ -5,8 +5,10 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"time"
 
 	"github.com/berth/berth/internal/rpcinfo"
+	"github.com/berth/berth/placement"
 )
 
 // This file shares out --capacity. The cluster enforces it for the keys that it places. A key that
@@ -14,6 +16,9 @@ import (
 
 // rejectedMax is how many rejected keys of a kind an agent retains, even if it has room for more.
 const rejectedMax = 10_000
+
+// placementRoomWait is how long a generated key waits for the release of replaced ones.
+const placementRoomWait = 3 * time.Second
 
 // kindRoom is one kind's use of its --member-capacity.
 type kindRoom struct {
@@ -51,6 +56,35 @@ func (t *Table) Reserve(ctx context.Context, purpose Purpose) (finish func(), ok
 	*reserved++
 	t.makeRoom()
 	return t.finisher(reserved), true
+}
+
+// ReserveFor is like Reserve for id, which the service has generated. It waits briefly, because the
+// key that id replaces may still be stopping. kindCapacity is the kind's --member-capacity, or zero.
+func (t *Table) ReserveFor(ctx context.Context, id placement.Identity, kindCapacity int) (finish func(), ok bool) {
+	if t.hasRecord(id) {
+		return func() {}, true
+	}
+	ctx, cancel := context.WithTimeout(ctx, placementRoomWait)
+	defer cancel()
+	if finish, ok = t.Reserve(ctx, ForPlacement); ok && t.isKindFull(id.Kind, kindCapacity) {
+		finish()
+		return nil, false
+	}
+	return finish, ok
+}
+
+func (t *Table) hasRecord(id placement.Identity) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.entries[id]
+	return e != nil && e.record != nil
+}
+
+// isKindFull does not count reservations, because many requests create no key after all.
+func (t *Table) isKindFull(kind string, capacity int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return capacity > 0 && t.roomOf(kind).records >= capacity
 }
 
 // ReserveInKind counts a key that a request may create, and reports whether it fits into its kind's
@@ -92,9 +126,6 @@ func (t *Table) finisher(reserved *int) func() {
 		t.Notify()
 	})
 }
-
-// Placements returns how many reservations ForPlacement there are.
-func (t *Table) Placements() int { return t.Counts().placements }
 
 // hasRoom reports whether one more key fits. The caller holds mu.
 func (t *Table) hasRoom(purpose Purpose) bool {

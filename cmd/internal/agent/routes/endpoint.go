@@ -173,16 +173,3 @@ func (t *Table) HasRotations() bool {
 		return hasKey || c.Subtree
 	})
 }
-
-// CreatedKinds returns the kinds that have --create, and therefore the strategy prefer-local.
-func (t *Table) CreatedKinds() (kinds []string) {
-	for _, kind := range t.Kinds {
-		if slices.ContainsFunc(t.creations, func(c *Creation) bool { return c.Kind == kind }) {
-			kinds = append(kinds, kind)
-		}
-	}
-	return kinds
-}
-
-// CreatesAllKinds reports whether each kind has --create.
-func (t *Table) CreatesAllKinds() bool { return len(t.CreatedKinds()) == len(t.Kinds) }

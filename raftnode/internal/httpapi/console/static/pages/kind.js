@@ -19,8 +19,6 @@ import { failuresCard } from "./kinds.js";
 /** @typedef {Awaited<ReturnType<typeof load>>} Data */
 
 const labelsMax = 12;
-// An agent adds such a label for each kind of its --create. They are no useful groups.
-const createLabelPrefix = "berth.create.";
 
 // The history outlasts a change of the grouping, which opens the page again.
 let recorded = { kind: "", history: new ShareHistory() };
@@ -138,7 +136,7 @@ function verdict(loads, what, whyNone) {
 function groupLinks(loads, params) {
   const chosen = params.get("by") ?? "";
   const names = new Set(loads.flatMap((l) => Object.keys(l.member?.labels ?? {})));
-  const labels = [...names].filter((name) => !name.startsWith(createLabelPrefix)).sort(byName).slice(0, labelsMax);
+  const labels = [...names].sort(byName).slice(0, labelsMax);
   const choices = [...new Set(["", ...labels, chosen])];
   const links = choices.map((by, i) => h("a", { id: `by-${i}`, href: linkWith(params, { by }), "aria-current": by === chosen && "true" }, by ? userText(by) : "member"));
   return choices.length > 1 && h("div", { class: "choices", role: "group", "aria-label": "Group by" }, muted("Group by"), links);
