@@ -40,7 +40,7 @@ func (f stopFlags) String() string {
 func (f stopFlags) apply(c *Config) {
 	c.StopTimeout = cmp.Or(f.stop, StopTimeoutDefault)
 	c.LeaveTimeout = cmp.Or(f.leave, LeaveTimeoutDefault)
-	c.LeaveTimeoutIsSet = f.leave != 0
+	c.StopTimeoutIsSet, c.LeaveTimeoutIsSet = f.stop != 0, f.leave != 0
 	c.ShutdownDelay = f.delay
 	c.Hooks = f.hooks
 }
@@ -51,24 +51,14 @@ func (f stopFlags) plan() StopPlan {
 	return c.StopPlan()
 }
 
-// latestSave returns when the save must have begun with a --leave-timeout. That is when 0.4.0 began
-// it, and users have chosen their grace periods accordingly.
-func (f stopFlags) latestSave() time.Duration {
-	stop := cmp.Or(f.stop, StopTimeoutDefault)
-	due := min(max(stop, f.leave-stop), f.leave-min(5*time.Second, f.leave/2))
-	return min(due+500*time.Millisecond, f.leave)
-}
-
 // allowances returns how long each step may take, if the others are quick.
 func allowances(p StopPlan) map[string]time.Duration {
 	return map[string]time.Duration{
-		"a running request":        min(p.Serve+p.Requests+requestMargin, p.Save),
-		"the last request":         min(p.Requests, p.Save-p.Serve),
-		"a request in a move":      p.Requests,
+		"a running request":        p.Save,
+		"a request in a move":      p.requestLimit(),
 		"a deactivate hook":        p.hookLimit(p.Step),
-		"all deactivate hooks":     p.Release,
-		"the exit":                 max(p.Step, p.Exit),
-		"a forwarded request":      p.forwardTime(0),
+		"all deactivate hooks":     p.releaseLimit(),
+		"the whole stop":           p.End,
 		"the wait for a new owner": p.ownerWait(),
 	}
 }
@@ -79,22 +69,19 @@ func TestStopPlan_Priorities(t *testing.T) {
 		f := randomStopFlags(random, 10*time.Minute)
 		p, stop := f.plan(), cmp.Or(f.stop, StopTimeoutDefault)
 
-		// No save is lost.
-		if f.leave != 0 && (p.Save > f.latestSave() || p.Save >= f.leave) {
-			t.Errorf("%v: the save begins at %v, want at most %v", f, p.Save, f.latestSave())
+		if p.Serve < 0 || p.Serve > p.Save || p.Save >= p.End || (f.leave != 0 && p.End != f.leave) {
+			t.Errorf("%v: got %+v, want the points in order, and the end at --leave-timeout", f, p)
 		}
-		if p.Step < stop || p.Release < max(f.leave, p.Save) {
-			t.Errorf("%v: a save gets %v and all get %v, want at least the timeouts", f, p.Step, p.Release)
+
+		// No save is lost.
+		if reserved := p.End - p.Save; reserved < min(f.stop, p.End) || reserved < min(stop, p.End/2) {
+			t.Errorf("%v: %v are reserved for the save, want --stop-timeout", f, reserved)
+		}
+		if p.Step != stop || p.releaseLimit() < max(p.End, p.Save+stop) {
+			t.Errorf("%v: a save gets %v and all get %v, want at least the timeouts", f, p.Step, p.releaseLimit())
 		}
 
 		// No admitted request fails.
-		want := stop
-		if f.leave != 0 {
-			want = min(want, f.leave-min(5*time.Second, f.leave/2))
-		}
-		if got := allowances(p)["the last request"]; got < want {
-			t.Errorf("%v: a request that is admitted at %v gets %v, want at least %v", f, p.Serve, got, want)
-		}
 		if p.Serve > 0 && p.Save-p.Serve < stop {
 			t.Errorf("%v: requests are admitted until %v, although the save begins at %v", f, p.Serve, p.Save)
 		}
@@ -109,7 +96,8 @@ func TestStopPlan_MoreTimeNeverGivesLess(t *testing.T) {
 		after := before
 		switch random.IntN(3) {
 		case 0:
-			after.stop = cmp.Or(before.stop, StopTimeoutDefault) + more
+			before.stop = cmp.Or(before.stop, StopTimeoutDefault)
+			after.stop = before.stop + more
 		case 1:
 			before.leave = cmp.Or(before.leave, LeaveTimeoutDefault)
 			after.leave = before.leave + more
@@ -118,11 +106,11 @@ func TestStopPlan_MoreTimeNeverGivesLess(t *testing.T) {
 		}
 		old, p := before.plan(), after.plan()
 		wants := allowances(old)
-		// The last request is promised --stop-timeout, and TestStopPlan_Priorities checks that.
-		delete(wants, "the last request")
 		if after.leave != 0 && after.stop != before.stop {
 			// The first priority wins: the sum is fixed, and the save needs more of it.
-			wants["a running request"] = min(wants["a running request"], after.leave-after.stop)
+			for _, step := range []string{"a running request", "a request in a move"} {
+				wants[step] = min(wants[step], after.leave-after.stop)
+			}
 		}
 		for step, got := range allowances(p) {
 			if got < wants[step] {
@@ -140,7 +128,7 @@ func TestStopPlan_RunKeepsPriorities(t *testing.T) {
 		f.stop = max(cmp.Or(f.stop, StopTimeoutDefault), time.Second)
 		f.leave = max(cmp.Or(f.leave, LeaveTimeoutDefault), 4*time.Second)
 		endless := []string{"GET /docs/0?", "POST /docs/0?", "POST /lobby?", "POST /docs?id=new&"}[i%4]
-		arrival := time.Duration(random.Int64N(int64(f.latestSave())))
+		arrival := time.Duration(random.Int64N(int64(f.plan().Save) + 1))
 		t.Run(fmt.Sprint(f, ", ", endless, " and a request at ", arrival), func(t *testing.T) {
 			runLab(t, func(l *lab) {
 				a, other := l.newScriptedAgent("a1"), l.newScriptedAgent("a2")
@@ -160,7 +148,7 @@ func TestStopPlan_RunKeepsPriorities(t *testing.T) {
 					time.Sleep(arrival + requestMargin + 100*time.Millisecond) // the keys may take that long to stop
 					other.want(200, "POST", fmt.Sprint("/docs/1?wait=", f.stop))
 				})
-				time.Sleep(f.latestSave() + 200*time.Millisecond)
+				time.Sleep(f.plan().Save + 300*time.Millisecond)
 				if f.hooks == "" {
 					l.wantCount("a1 SIGTERM", 1)
 				} else {
@@ -176,19 +164,22 @@ func TestStopPlan_RunKeepsPriorities(t *testing.T) {
 func TestStopPlan_Examples(t *testing.T) {
 	const s = time.Second
 	for f, want := range map[stopFlags]string{
-		{}:                            "9.5s 20s",
-		{leave: 30 * s}:               "9.5s 20s",
-		{leave: 70 * s}:               "49.5s 1m0s",
-		{leave: 8 * s}:                "0s 4.5s",
-		{stop: 5 * s}:                 "5s 10.5s",
-		{stop: 11 * s}:                "9.5s 21s",
-		{stop: 25 * s}:                "9.5s 35s",
-		{stop: 25 * s, leave: 30 * s}: "0s 25.5s",
-		{stop: 20 * s, leave: 60 * s}: "19.5s 40s",
+		{}:                               "9.5s 20s 30s",
+		{hooks: "/berth"}:                "9.5s 20s 30s",
+		{leave: 30 * s}:                  "9.5s 20s 30s",
+		{leave: 70 * s}:                  "49.5s 1m0s 1m10s",
+		{leave: 70 * s, hooks: "/berth"}: "10s 1m0s 1m10s",
+		{leave: 8 * s}:                   "0s 4s 8s",
+		{stop: 5 * s}:                    "0s 5.5s 30s",
+		{stop: 11 * s}:                   "9.5s 21s 32s",
+		{stop: 60 * s}:                   "9.5s 1m10s 2m10s",
+		{stop: 17 * s, leave: 20 * s}:    "0s 3s 20s",
+		{stop: 20 * s, leave: 5 * s}:     "0s 0s 5s",
+		{stop: 20 * s, leave: 60 * s}:    "19.5s 40s 1m0s",
 	} {
 		p := f.plan()
-		if got := fmt.Sprint(p.Serve, allowances(p)["a running request"]); got != want {
-			t.Errorf("%v: requests are admitted and cut at %s, want %s", f, got, want)
+		if got := fmt.Sprint(p.Serve, p.Save, p.End); got != want {
+			t.Errorf("%v: got the points %s, want %s", f, got, want)
 		}
 	}
 }
@@ -213,7 +204,7 @@ func TestStopPlan_RunFollowsIt(t *testing.T) {
 					a.exitTime = p.Step - time.Millisecond
 					a.start().placeKeys(1)
 					time.AfterFunc(100*time.Millisecond, a.shutDown)
-					a.want(200, "GET", fmt.Sprint("/docs/0?wait=", a.config.Member.Linger+min(p.Serve+p.Requests, p.Save)))
+					a.want(200, "GET", fmt.Sprint("/docs/0?wait=", a.config.Member.Linger+p.Save))
 					a.stop()
 					l.wantCount("a1 SIGKILL", 0)
 				})
@@ -227,16 +218,11 @@ func TestStopPlan_InManual(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for hooks, format := range map[string]string{"": "%s | %s |", "/berth": "%[2]s |\n"} {
-		c := Config{Command: []string{"service"}, Hooks: hooks, StopTimeout: StopTimeoutDefault, LeaveTimeout: LeaveTimeoutDefault, ShutdownDelay: 5 * time.Second}
-		for _, s := range c.StopSteps() {
-			found := false
-			for row := range strings.Lines(string(manual)) {
-				found = found || (strings.HasPrefix(row, "| "+s.Step) && strings.Contains(row, "| "+fmt.Sprintf(format, s.Step, s.Limit)))
-			}
-			if !found {
-				t.Errorf("hooks %q: the manual's table lacks %+v", hooks, s)
-			}
+	c := Config{Command: []string{"service"}}
+	stopFlags{}.apply(&c)
+	for _, s := range c.StopSteps() {
+		if row := fmt.Sprintf("| %s | %s |", s.Step, s.Limit); !strings.Contains(string(manual), row) {
+			t.Errorf("the manual's table lacks %q", row)
 		}
 	}
 }

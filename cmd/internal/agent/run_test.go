@@ -121,8 +121,9 @@ func TestRun_LeaveTimeout(t *testing.T) {
 	runLab(t, func(l *lab) {
 		a := l.newAgent("a1")
 		a.config.LeaveTimeout, a.config.LeaveTimeoutIsSet = time.Second, true
-		a.handle = delay("deactivate", 2*time.Second)
-		a.start().want(200, "PUT", "/docs/1")
+		a.handle = delay("deactivate", 5*time.Second)
+		a.config.MaxHooks = 1
+		a.start().placeKeys(3) // the time suffices for one --stop-timeout
 		a.shutDown()
 		a.wantError("--leave-timeout 1s has passed")
 		l.wantCount("a1 SIGKILL", 1)

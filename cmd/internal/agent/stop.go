@@ -55,7 +55,7 @@ func (r *run) finishCreations(begin time.Time) {
 			return r.service.Retired.Err() != nil || (r.keys.Counts().Creations == 0 && !r.service.Requests.Any(mayCreate))
 		}
 	}
-	r.wait(r.until(max(r.plan.Serve, requestMargin)), noneBefore(time.Now()))
+	r.wait(r.until(max(r.plan.Serve, min(requestMargin, r.plan.Save))), noneBefore(time.Now()))
 	if noneBefore(begin)() {
 		return
 	}
@@ -63,7 +63,7 @@ func (r *run) finishCreations(begin time.Time) {
 	for a := range maps.Collect(r.keys.All) {
 		a.Stop()
 	}
-	r.wait(min(r.until(r.plan.Save), r.plan.Requests), noneBefore(begin))
+	r.wait(r.until(r.plan.Save), noneBefore(begin))
 }
 
 // drainTimeLeft returns how much longer the keys may be served. That ends with the last request that
@@ -80,7 +80,7 @@ func (r *run) drainTimeLeft(begin time.Time) time.Duration {
 		case isKeyed && (q.Subscribed.Load() || r.service.Retired.Err() != nil): // waiting gains nothing
 		case mayBePoll && r.config.RepeatGetAfter > 0: // it moves with its key
 		case !q.Begin.After(begin):
-			waits = waits || mayBePoll || r.plan.ServesDuringAny
+			waits = waits || mayBePoll || r.plan.SavesOnExit
 		case !isGet:
 			left = min(left, longRequest-time.Since(q.Begin))
 		case responded != nil:
@@ -106,14 +106,14 @@ func (r *run) leave() (runState, error) {
 	keysStopped := func() bool { return allHeld() || r.allPostponed() || r.hasLeft.Load() || r.hooks.stuck.Load() }
 	inTime := r.wait(max(r.until(r.plan.Save), keyStopTime), keysStopped)
 	if !inTime && !r.plan.SavesOnExit {
-		r.awaitLateKeys(begin.Add(r.plan.Release), keysStopped)
+		r.awaitLateKeys(begin.Add(r.plan.releaseLimit()), keysStopped)
 		r.awaitRelease(0, keysStopped)
 	}
 	if r.hooks.stuck.Load() {
 		return stateRescuing, nil
 	}
 	r.saveRejectedKeys()
-	r.wait(min(r.plan.Requests-time.Since(begin), r.until(r.plan.Save)), r.hasNoKeylessRequest)
+	r.wait(r.until(r.plan.Save), r.hasNoKeylessRequest)
 	return stateTerminating, nil
 }
 
@@ -144,8 +144,8 @@ func (r *run) runKey(a *lookupclient.Activation) {
 // to stop, so it may have admitted a request only just now.
 func (r *run) awaitLateKeys(deadline time.Time, done func() bool) {
 	for !done() && time.Now().Before(deadline) && r.service.Context.Err() == nil {
-		allowed := r.plan.Step + requestMargin
-		if r.until(r.plan.LastSave) <= 0 {
+		allowed := min(r.plan.Step+requestMargin, r.plan.Save) // no more than a request that ran at the signal
+		if r.until(r.plan.lastTurn()) <= 0 {
 			allowed = requestMargin
 		}
 		r.abortRequests(allowed)
@@ -170,7 +170,7 @@ func (r *run) abortRequests(allowed time.Duration) {
 // rescue saves what can be saved before the kill that frees a stuck key.
 func (r *run) rescue() (runState, error) {
 	kill := func() { r.service.Kill(context.Cause(r.service.Retired)) }
-	deadline := r.stopBegan.Add(r.plan.Step + r.plan.Release) // the stuck key has taken a step
+	deadline := r.stopBegan.Add(r.plan.Step + r.plan.releaseLimit()) // the stuck key has taken a step
 	defer time.AfterFunc(time.Until(deadline), kill).Stop()
 	var saved atomic.Bool
 	var saving sync.WaitGroup
@@ -195,7 +195,10 @@ func (r *run) terminate() (runState, error) {
 		return stateEnded, r.stopResult()
 	}
 	r.detach()
-	limit := max(r.plan.Step, r.until(r.plan.Exit))
+	limit := r.plan.Step
+	if r.plan.SavesOnExit { // the exit is the save, so it may use what the requests have left
+		limit = max(limit, r.until(r.plan.End-releaseTime))
+	}
 	killed, err := r.service.Terminate(limit)
 	if killed {
 		r.report.log.Error("killed the service, which did not exit after SIGTERM and may not have saved; "+
@@ -211,7 +214,7 @@ func (r *run) terminate() (runState, error) {
 func (r *run) release() (runState, error) {
 	r.setExited()
 	if r.member != nil {
-		r.awaitRelease(max(releaseTime, r.until(r.plan.Release)), r.hasLeft.Load)
+		r.awaitRelease(max(releaseTime, r.until(r.plan.End)), r.hasLeft.Load)
 	}
 	return stateEnded, r.stopResult()
 }

@@ -13,10 +13,6 @@ import (
 // known to have more time.
 const rejectedSaveTimeDefault = time.Second
 
-// spareTimeEnd returns the point of a stop from which the service's exit and the release need the
-// time: 17s by default.
-func (c *Config) spareTimeEnd() time.Duration { return c.leaveTime() - c.StopTimeout - releaseTime }
-
 // notFoundMax returns how many keys of a kind stay although they have only had status 404 or 410. With
 // --release-not-found=false, that status concerns something inside a key that the activate hook has
 // accepted. --create needs the key to be free regardless.
@@ -48,17 +44,17 @@ func (r *run) allPostponed() bool {
 func (r *run) saveRejectedKeys() {
 	defer r.warnOfSkippedSaves()
 	allSaved := func() bool { return r.keys.Counts().InState[keys.Postponed] == 0 }
-	if allSaved() || r.until(r.plan.LastSave) <= 0 {
+	if allSaved() || r.until(r.plan.lastTurn()) <= 0 {
 		return
 	}
 	r.hooks.turns.pauseRejected(false)
 	if r.config.notFoundMax() > 0 {
 		notFoundSaved := func() bool { return r.keys.Counts().NotFound == 0 }
-		r.wait(min(r.plan.Step, r.until(r.plan.LastSave)), notFoundSaved)
+		r.wait(min(r.plan.Step, r.until(r.plan.lastTurn())), notFoundSaved)
 	}
-	r.wait(min(r.rejectedSaveTime(), r.until(r.plan.LastSave)), allSaved)
+	r.wait(min(r.rejectedSaveTime(), r.until(r.plan.lastTurn())), allSaved)
 	r.hooks.turns.pauseRejected(true)
-	r.wait(min(r.plan.Step, r.until(r.plan.LastSave)), r.hooks.turns.isIdle)
+	r.wait(min(r.plan.Step, r.until(r.plan.lastTurn())), r.hooks.turns.isIdle)
 }
 
 // rejectedSaveTime returns how long the hooks of rejected keys may begin from now. Only a
@@ -68,7 +64,7 @@ func (r *run) rejectedSaveTime() time.Duration {
 	if isRestart || !r.config.LeaveTimeoutIsSet {
 		return rejectedSaveTimeDefault
 	}
-	spare := r.until(r.config.spareTimeEnd())
+	spare := r.until(r.plan.End - r.plan.Step - releaseTime) // the exit and the release need the rest
 	return max(rejectedSaveTimeDefault, spare)
 }
 

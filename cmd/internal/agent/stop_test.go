@@ -317,3 +317,33 @@ func TestStop_DoesNotWaitForUnusedConnection(t *testing.T) {
 		}
 	})
 }
+
+func TestStop_StopTimeoutIsReservedForSave(t *testing.T) {
+	for hooks, save := range map[string]string{"": "a1 SIGTERM", "/berth": "a1 deactivate 0"} {
+		runLab(t, func(l *lab) {
+			a := l.newScriptedAgent("a1")
+			stopFlags{stop: 17 * time.Second, leave: 20 * time.Second, hooks: hooks}.apply(&a.config)
+			a.start().placeKeys(1)
+			go l.request("POST", "http://a1:8080/docs/0?wait=1m")
+			time.Sleep(100 * time.Millisecond)
+			a.shutDown()
+			time.Sleep(3300 * time.Millisecond)
+			l.wantCount(save, 1)
+		})
+	}
+}
+
+func TestStop_LeaveTimeoutLimitsForwarding(t *testing.T) {
+	runLab(t, func(l *lab) {
+		a := l.newScriptedAgent("a1")
+		stopFlags{leave: 8 * time.Second, delay: 5 * time.Second}.apply(&a.config)
+		l.newScriptedAgent("a2").start().want(200, "POST", "/docs?id=forwarded")
+		a.start()
+		go l.request("POST", "http://a1:8080/docs/forwarded?wait=1m")
+		time.Sleep(time.Second)
+		begin := time.Now()
+		if a.stop(); time.Since(begin) > 8100*time.Millisecond {
+			l.Errorf("the stop took %v, want at most 8s", time.Since(begin))
+		}
+	})
+}
