@@ -139,13 +139,23 @@ const (
 // Listener wraps l with TLS. It accepts the given callers and, if protocols are given, negotiates
 // one of them by ALPN. The handshake runs on the first read or write, under the connection's
 // deadlines. With [Anybody], each connection is a *tls.Conn, as net/http requires.
+//
+// On a server, the handshakes of [Members] take turns. Those of Raft and of HTTP probes never wait.
 func (k *Keys) Listener(l net.Listener, from Callers, protocols ...string) net.Listener {
 	if k == nil {
 		return l
 	}
+	if from == Members && k.isServer {
+		l = newTurnListener(l, newTurns())
+	}
 	l = trackingListener{l, &k.open}
 	c := &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		return k.serverConfig(hello.Conn.(*trackedConn), from, protocols), nil
+		raw := hello.Conn.(*trackedConn)
+		config := func() *tls.Config { return k.serverConfig(raw, from, protocols) }
+		if c, takesTurns := raw.Conn.(*turnConn); takesTurns {
+			return c.configInTurn(config)
+		}
+		return config(), nil
 	}}
 	if from == Anybody {
 		return tls.NewListener(l, c)
