@@ -401,7 +401,7 @@ func TestConnections_NoneToBusyLeader(t *testing.T) {
 	})
 }
 
-// A member without a majority would need a handshake in the next failover, so it does not spare a busy leader.
+// A member without a majority would need a handshake in the next failover, however busy the leader is.
 func TestConnections_MajorityDespiteBusyLeader(t *testing.T) {
 	withFleet(t, 3, func(t *testing.T, f *countedFleet) {
 		leader := f.c.Leader(nil)

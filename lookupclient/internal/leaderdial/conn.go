@@ -99,9 +99,3 @@ func (d *Dialer) openWatch(c *serverConn) (apiv1.Cluster_WatchLeaderClient, *api
 	}
 	return stream, first
 }
-
-// ping makes a call that a server answers from memory.
-func (d *Dialer) ping(ctx context.Context, c *serverConn) error {
-	_, err := apiv1.NewClusterClient(c.rpc).Discover(d.Cluster.ID.Attach(ctx), &apiv1.DiscoverRequest{})
-	return err
-}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/lookupclient/apiv1"
 )
 
 // This file tells a kept connection that has died unnoticed from one whose server is only busy with
@@ -75,7 +76,8 @@ func (d *Dialer) probe(c *serverConn) {
 		return
 	}
 	d.Tasks.Go(func() {
-		_ = d.ping(c.watching, c) // any response will do; if the connection has failed, its watch ends too
+		// A server answers this from memory. Any response will do; if the connection has failed, its watch ends too.
+		_, _ = apiv1.NewClusterClient(c.rpc).Discover(d.Cluster.ID.Attach(c.watching), &apiv1.DiscoverRequest{})
 		c.health.Store(connTrusted)
 	})
 }
