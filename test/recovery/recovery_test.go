@@ -88,7 +88,7 @@ func TestRecovery(t *testing.T) {
 		{setup: setup{rsa2048, 3000, running, headless}, fault: powerCut, limit: 20 * time.Second},
 		{setup: setup{rsa2048, 3000, running, balanced}, fault: powerCut, limit: 20 * time.Second},
 		{setup: setup{defaultKeys, 10_000, 100, direct}, fault: powerCut, limit: 20 * time.Second},
-		// Servers that compute all handshakes at once keep the leases of these fleets, so turns must too.
+		// Rests must not cost more leases than they save. Without turns, these fleets are just too large.
 		{setup: setup{rsa2048, 1200, running, direct}, fault: rollingRestart, limit: 5 * time.Second, keepsLeases: true},
 		{setup: setup{defaultKeys, 2400, running, direct}, fault: rollingRestart, limit: 5 * time.Second, keepsLeases: true},
 	} {
