@@ -32,12 +32,13 @@ const (
 // berth is a cluster whose members are processes.
 type berth struct {
 	*processes
-	program string   // the berth binary
-	servers []string // gRPC addresses
-	flags   []string // of the servers
-	tls     lookupclient.TLSFiles
-	client  *lookupclient.Client
-	session func() (*lookupclient.Session, error) // opens it on first use, because it writes to the log
+	program   string   // the berth binary
+	servers   []string // gRPC addresses
+	flags     []string // of the servers
+	tls       lookupclient.TLSFiles
+	serverTLS lookupclient.TLSFiles // the same, unless -rsa is set
+	client    *lookupclient.Client
+	session   func() (*lookupclient.Session, error) // opens it on first use, because it writes to the log
 }
 
 // berthWith returns the function that starts a cluster with three such members. The client is this
@@ -102,21 +103,27 @@ func (b *berth) startAll(ctx context.Context, members int, member memberCommand)
 	return nil
 }
 
-// issueCertificate issues one certificate for all processes.
+// issueCertificate issues one certificate for all processes, and with -rsa another for the servers.
 func (b *berth) issueCertificate() error {
 	ca, _, err := mtls.OpenAuthority(filepath.Join(b.dir, "certs"))
 	if err == nil {
 		b.tls, err = ca.IssueProfile("all", 24*time.Hour, mtls.Profile{Role: role.Server, Hosts: []string{"127.0.0.1"}})
 	}
+	b.serverTLS = b.tls
+	if err == nil && *rsaBits > 0 {
+		b.serverTLS, err = withRSAKey(b.tls, *rsaBits)
+	}
 	return err
 }
 
 // withTLSFlags completes the arguments of a command of berth.
-func (b *berth) withTLSFlags(args ...string) []string {
+func (b *berth) withTLSFlags(args ...string) []string { return appendTLSFlags(args, b.tls) }
+
+func appendTLSFlags(args []string, files lookupclient.TLSFiles) []string {
 	if !*withTLS {
 		return args
 	}
-	return append(args, "--tls-cert", b.tls.Cert, "--tls-key", b.tls.Key, "--tls-ca", b.tls.CA)
+	return append(args, "--tls-cert", files.Cert, "--tls-key", files.Key, "--tls-ca", files.CA)
 }
 
 // connect gives b a new client.
@@ -144,7 +151,7 @@ func (b *berth) startServer(i int) error {
 		GRPC: b.address(i, 0), Raft: b.address(i, 1), HTTP: b.address(i, 2),
 		Join: join, Expect: 3,
 	}
-	return b.start(name, b.program, b.withTLSFlags(serve.Args(b.flags...)...)...)
+	return b.start(name, b.program, appendTLSFlags(serve.Args(b.flags...), b.serverTLS)...)
 }
 
 // open returns a new client with the default configuration.

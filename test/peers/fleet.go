@@ -16,7 +16,7 @@ import (
 )
 
 // fleetParts lists what a round measures, in its order.
-var fleetParts = []string{"rate", "idle", "kill", "stop", "rolling", "rolling-fast"}
+var fleetParts = []string{"rate", "idle", "kill", "stop", "rolling", "rolling-fast", "power", "partition", "crowd", "cold"}
 
 // fleetVersions says which processes run the release of -earlier. The callers never do.
 type fleetVersions struct {
@@ -52,9 +52,12 @@ func (v fleetVersions) programs() (servers, members string) {
 // fleetBenchmark measures three servers with many members, each with its own client and cache.
 type fleetBenchmark struct {
 	members, rounds int
+	repeat          int           // how often a round injects each fault
 	systems, parts  string        // comma-separated
 	duration        time.Duration // of each rate
 	settle          time.Duration // lets the members open the connections that they spread over time
+	limit           time.Duration // of each wait for a recovery
+	membersCPU      int
 }
 
 // run measures and prints all rounds. If one fails, the others continue.
@@ -69,6 +72,13 @@ func (c fleetBenchmark) run(ctx context.Context) error {
 	if c.systems != "berth" && !filepath.IsAbs(*earlier) {
 		return fmt.Errorf("invalid -earlier %q: must be the absolute path of a berth binary", *earlier)
 	}
+	if c.repeat < 1 || c.limit <= 0 {
+		return fmt.Errorf("invalid -repeat %d or -limit %v: must be positive", c.repeat, c.limit)
+	}
+	var err error
+	if c.membersCPU, err = reserveCPU(ctx); err != nil {
+		return err
+	}
 	var results figures
 	var failures []error
 	begin := time.Now()
@@ -78,7 +88,7 @@ func (c fleetBenchmark) run(ctx context.Context) error {
 				continue
 			}
 			fmt.Fprintf(os.Stderr, "%.0f s: round %d of %d: %s\n", time.Since(begin).Seconds(), round+1, c.rounds, s.name)
-			r := &fleetRound{fleetBenchmark: c, fleet: fleetMembers{count: c.members}, record: results.recorder(s.name)}
+			r := &fleetRound{fleetBenchmark: c, record: results.recorder(s.name)}
 			if err := inTempDir(func(dir string) error { return r.run(ctx, dir, s) }); err != nil {
 				fmt.Fprintln(os.Stderr, "  failed:", err)
 				failures = append(failures, fmt.Errorf("round %d: %s: %w", round+1, s.name, err))
@@ -93,27 +103,32 @@ func (c fleetBenchmark) run(ctx context.Context) error {
 type fleetRound struct {
 	fleetBenchmark
 	cluster *berth
-	fleet   fleetMembers
+	program string // of the members
+	fleet   *fleetMembers
+	started int // members so far; each gets a new name
 	record  recorder
 	keys    keySource
 	lost    int // leases that were already recorded
 }
 
+type fleetStep struct {
+	part string // empty if all parts need the step
+	run  func() error
+}
+
 func (r *fleetRound) run(ctx context.Context, dir string, versions fleetVersions) (err error) {
-	servers, members := versions.programs()
+	var servers string
+	servers, r.program = versions.programs()
 	if r.cluster, err = startBerth(ctx, servers, dir, 0, nil); err != nil {
 		return err
 	}
 	defer r.cluster.Close()
-	defer r.fleet.Close()
-	if err := r.fleet.start(ctx, members, r.cluster); err != nil {
+	if r.fleet, err = r.startMembers(ctx); err != nil {
 		return err
 	}
+	defer func() { r.fleet.Close() }() // a cold start replaces it
 	var rateWithout float64
-	steps := []struct {
-		part string // empty if all parts need the step
-		run  func() error
-	}{
+	preparations := []fleetStep{
 		{"", func() error { return r.command("join") }},
 		{"rate", func() (err error) {
 			ctxtime.Wait(ctx, r.settle)
@@ -134,12 +149,18 @@ func (r *fleetRound) run(ctx context.Context, dir string, versions fleetVersions
 			return err
 		}},
 		{"", func() error { return r.recordLostLeases("before any fault") }},
+	}
+	faults := []fleetStep{
 		{"kill", func() error { return r.measureLeaderFailure(ctx, "SIGKILL", r.cluster.kill, r.restart) }},
 		{"stop", func() error { return r.measureLeaderFailure(ctx, "SIGSTOP", r.cluster.pause, r.cluster.resume) }},
 		{"rolling", func() error { return r.measureRollingRestart(ctx, "rolling restart, 5 s apart", 5*time.Second) }},
 		{"rolling-fast", func() error { return r.measureRollingRestart(ctx, "rolling restart without pauses", 0) }},
+		{"power", func() error { return r.measurePowerCut(ctx) }},
+		{"partition", func() error { return r.measurePartition(ctx) }},
+		{"crowd", func() error { return r.measureCrowd(ctx) }},
+		{"cold", func() error { return r.measureColdStart(ctx) }},
 	}
-	for _, step := range steps {
+	for _, step := range append(preparations, slices.Repeat(faults, r.repeat)...) {
 		if step.part != "" && !selected(r.parts, step.part) {
 			continue
 		}
@@ -148,6 +169,17 @@ func (r *fleetRound) run(ctx context.Context, dir string, versions fleetVersions
 		}
 	}
 	return nil
+}
+
+// startMembers starts a fleet that has not joined yet. Unless it fails, the caller must close that.
+func (r *fleetRound) startMembers(ctx context.Context) (*fleetMembers, error) {
+	m := &fleetMembers{count: r.members, first: r.started + 1}
+	r.started += r.members
+	if err := m.start(ctx, r.program, r.cluster, r.membersCPU); err != nil {
+		m.Close()
+		return nil, err
+	}
+	return m, nil
 }
 
 func (r *fleetRound) command(command string) error {
@@ -205,6 +237,8 @@ func (r *fleetRound) recordLostLeases(name string) error {
 
 // leader waits until a server leads, and returns its name.
 func (r *fleetRound) leader(ctx context.Context) (name string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.limit)
+	defer cancel()
 	err = awaitReady(ctx, func(ctx context.Context) (err error) {
 		name, err = r.cluster.Leader(ctx)
 		return err

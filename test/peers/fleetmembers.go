@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/child"
+	"github.com/berth/berth/internal/ctxtime"
 )
 
 const (
@@ -27,6 +28,7 @@ const (
 // fleetMembers are the processes that run a fleet's members.
 type fleetMembers struct {
 	count     int
+	first     int // the number in the first member's name
 	processes []*fleetProcess
 }
 
@@ -37,13 +39,14 @@ type fleetProcess struct {
 	responses io.Reader
 }
 
-// start starts the processes, whose members have not joined yet. The caller must call Close, even
-// after an error.
-func (m *fleetMembers) start(ctx context.Context, program string, b *berth) error {
+// start starts the processes on one CPU. Their members have not joined yet. The caller must call Close,
+// even after an error.
+func (m *fleetMembers) start(ctx context.Context, program string, b *berth, cpu int) error {
 	for started := 0; started < m.count; started += membersPerProcess {
-		cmd := exec.CommandContext(ctx, program, b.withTLSFlags(
+		cmd := exec.CommandContext(ctx, "taskset", b.withTLSFlags(
+			"--cpu-list", strconv.Itoa(cpu), program,
 			"-servers", strings.Join(b.servers, ","), "-kind", confirmedKind,
-			"-first", strconv.Itoa(started+1), "-count", strconv.Itoa(min(membersPerProcess, m.count-started)),
+			"-first", strconv.Itoa(m.first+started), "-count", strconv.Itoa(min(membersPerProcess, m.count-started)),
 		)...)
 		cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		p := &fleetProcess{}
@@ -55,7 +58,7 @@ func (m *fleetMembers) start(ctx context.Context, program string, b *berth) erro
 			return err
 		}
 		if p.Process, err = child.Start(cmd); err != nil {
-			return fmt.Errorf("%w; make bench-fleet builds it", err)
+			return err
 		}
 		m.processes = append(m.processes, p)
 	}
@@ -77,15 +80,27 @@ func (m *fleetMembers) execute(command string) (sum int, err error) {
 	return sum, nil
 }
 
-// awaitJoined waits until every member has a lease and a stream.
-func (m *fleetMembers) awaitJoined(ctx context.Context) error {
-	return awaitReady(ctx, func(context.Context) error {
+// awaitRecovery returns the time after which all members have kept a lease and a stream for leaseWindow.
+// It returns an error once that would exceed limit.
+func (m *fleetMembers) awaitRecovery(ctx context.Context, limit time.Duration) (time.Duration, error) {
+	begin := time.Now()
+	calmSince := begin
+	for time.Since(calmSince) < leaseWindow {
 		joined, err := m.execute("joined")
-		if err == nil && joined < m.count {
-			err = fmt.Errorf("%d of %d members have joined", joined, m.count)
+		if err != nil {
+			return 0, err
 		}
-		return err
-	})
+		if joined < m.count {
+			calmSince = time.Now()
+		}
+		if calmSince.Sub(begin) > limit {
+			return 0, fmt.Errorf("after %v, %d of %d members have a lease", limit, joined, m.count)
+		}
+		if !ctxtime.Wait(ctx, 200*time.Millisecond) {
+			return 0, ctx.Err()
+		}
+	}
+	return calmSince.Sub(begin), nil
 }
 
 // cpu returns the CPU time that the processes have used.
@@ -114,4 +129,5 @@ func (m *fleetMembers) Close() {
 	for _, p := range m.processes {
 		_ = p.Kill()
 	}
+	m.processes = nil
 }

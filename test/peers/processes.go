@@ -198,7 +198,7 @@ func awaitReady(ctx context.Context, check func(context.Context) error) error {
 			return nil
 		}
 		if !ctxtime.Wait(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("not ready after a minute: %w", err)
+			return fmt.Errorf("not ready in time: %w", err)
 		}
 	}
 }
