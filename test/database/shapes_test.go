@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -48,7 +49,7 @@ type (
 	}
 )
 
-// shape is a type of value. usable indicates that Open and every write must succeed.
+// shape is a type of value. usable indicates that Open and every write of valid text must succeed.
 type shape struct {
 	name   string
 	usable bool
@@ -104,7 +105,9 @@ func testShapes(t *testing.T, site *site) {
 }
 
 func testShape[T any](t *testing.T, lab *shapeLab, s shape) {
-	allowed := func(err error) bool { return !s.usable && errors.Is(err, sqlstate.ErrValue) }
+	allowed := func(err error) bool {
+		return errors.Is(err, sqlstate.ErrValue) && (!s.usable || strings.Contains(err.Error(), "not UTF-8"))
+	}
 	values, err := openAs[T](t, lab.site)
 	if allowed(err) {
 		return
