@@ -26,6 +26,24 @@ func (h routerHost) NeedsProgress(kind string) bool {
 	return k.HandlerTimeout != 0 || k.Deactivate != nil
 }
 
+func (h routerHost) StoreCheck() func(context.Context) error {
+	var checks []func(context.Context) error
+	for _, k := range h.m.config.Kinds {
+		if !k.isStored() || k.state.storeCheck() == nil {
+			return nil
+		}
+		checks = append(checks, k.state.storeCheck())
+	}
+	return func(ctx context.Context) error {
+		for _, check := range checks {
+			if err := check(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
 func (h routerHost) QueueTimeout(kind string) time.Duration {
 	return cmp.Or(h.m.config.Kinds[kind].QueueTimeout, defaultQueueTimeout)
 }

@@ -25,12 +25,17 @@ type Store[T any] interface {
 	// ID identifies the stored data, or is empty. A copy of that data has the same ID. It is a label's value,
 	// and [Client.Join] fails if the other members of a kind have another.
 	ID() string
+	// Check returns an error if this process has lost the storage. It is the default health check of a
+	// service, which calls it once a second.
+	Check(ctx context.Context) error
 }
 
 // anyState is what a member needs of a State of any type.
 type anyState interface {
 	validate() error
 	storeID() string
+	// storeCheck returns nil if the State has no Store.
+	storeCheck() func(context.Context) error
 }
 
 // wrapperRemedy is for a program that expects functions in a State of package sqlstate.
@@ -57,6 +62,13 @@ func (s *State[T]) store() Store[T] {
 
 func (s *State[T]) storeID() string { return s.store().ID() }
 
+func (s *State[T]) storeCheck() func(context.Context) error {
+	if s.Store == nil {
+		return nil
+	}
+	return s.Store.Check
+}
+
 // funcStore is the Store of a State that has Claim and Write. Those store a value as it is.
 type funcStore[T any] struct{ state *State[T] }
 
@@ -81,6 +93,8 @@ func (f funcStore[T]) Write(ctx context.Context, id placement.Identity, epoch pl
 func (funcStore[T]) Preview(v T) (stored T, size int, err error) { return v, 0, nil }
 
 func (funcStore[T]) ID() string { return "" }
+
+func (funcStore[T]) Check(context.Context) error { return nil }
 
 // valueToKeep returns the value after a write or a preview of written, which the store holds as stored.
 func (s *State[T]) valueToKeep(a *Activation, written, stored T) T {

@@ -250,7 +250,7 @@ func (d *deployment) wantHealthyWithoutLogins(p *process) {
 	passed, failed := countChecks("ok"), countChecks("error")
 	_, err = db.Exec("ALTER ROLE test NOLOGIN")
 	d.Must(err)
-	const checks = 7 // one a second, so they outlast the check's own connection
+	const checks = 3 // as many as make a process sick
 	proctest.Await(d.T, "further health checks", func() bool {
 		return countChecks("ok")+countChecks("error") >= passed+failed+checks
 	})

@@ -37,15 +37,7 @@ func run(ctx context.Context) error {
 	}
 	defer db.Close()
 
-	// The health check has its own connection, so that it does not queue behind requests.
-	checks, err := sql.Open("pgx", url)
-	if err != nil {
-		return err
-	}
-	defer checks.Close()
-	check := sqlstate.HealthCheck(db, checks, sqlstate.Options{})
-
-	s, err := newService(ctx, db, check, secret)
+	s, err := newService(ctx, db, secret)
 	if err != nil {
 		return err
 	}
@@ -53,7 +45,7 @@ func run(ctx context.Context) error {
 }
 
 // newService returns the service, which a test can run too.
-func newService(ctx context.Context, db *sql.DB, check func(context.Context) error, secret string) (*service.Service, error) {
+func newService(ctx context.Context, db *sql.DB, secret string) (*service.Service, error) {
 	wallets, err := sqlstate.OpenWith[wallet](ctx, db, sqlstate.Options{GroupCommit: true})
 	if err != nil {
 		return nil, err
@@ -63,7 +55,6 @@ func newService(ctx context.Context, db *sql.DB, check func(context.Context) err
 		PeerListen:  cmp.Or(os.Getenv("PEER_LISTEN"), ":8081"),
 		AdminListen: cmp.Or(os.Getenv("ADMIN_LISTEN"), ":8082"),
 		MaxInFlight: 1000,
-		HealthCheck: check,
 		Metrics:     prommetrics.New(),
 	}
 	s.Member.RunDir = os.Getenv("RUN_DIR")

@@ -37,7 +37,7 @@ func startWallets(t *testing.T) (first, second *servicetest.Process) {
 func startWalletsOn(t *testing.T, db *sql.DB) (first, second *servicetest.Process) {
 	cluster := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})
 	start := func(name string) *servicetest.Process {
-		s, err := newService(t.Context(), db, nil, secret)
+		s, err := newService(t.Context(), db, secret)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,14 +8,15 @@ import (
 
 	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/lookupclient"
+	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/lookupclient/peertls"
 )
 
-// newMonitor returns the monitor for HealthCheck and the member's address, or nil without a HealthCheck.
+// newMonitor returns the monitor for HealthCheck and the member's address, or for the default check, or nil.
 // Call it before the servers start, because they change their TLS settings.
 func (s *Service) newMonitor(member *lookupclient.Member, trust *peertls.Trust) *healthcheck.Monitor {
 	if s.HealthCheck == nil {
-		return nil
+		return s.newDefaultMonitor(member)
 	}
 	dial := s.peerDialer(trust)
 	check := func(ctx context.Context) error {
@@ -25,6 +26,16 @@ func (s *Service) newMonitor(member *lookupclient.Member, trust *peertls.Trust) 
 		}
 		_ = conn.Close()
 		return s.HealthCheck(ctx)
+	}
+	return healthcheck.NewMonitor(healthcheck.MemberOf(member), check, s.probePeer)
+}
+
+// newDefaultMonitor returns the monitor for the member's stores, or nil. It does not dial the member's address,
+// which a healthy process may be unable to reach, as behind a port mapping.
+func (s *Service) newDefaultMonitor(member *lookupclient.Member) *healthcheck.Monitor {
+	check := routing.HostOf(member).StoreCheck()
+	if check == nil {
+		return nil
 	}
 	return healthcheck.NewMonitor(healthcheck.MemberOf(member), check, s.probePeer)
 }

@@ -24,6 +24,7 @@ const (
 
 // HealthCheck returns a function for the HealthCheck of a Service. It fails if this process cannot write to
 // the table of the options, for example because the database is unreachable or read-only. It changes no row.
+// A Service needs it only if it has no default check, as with a kind that has Run or Deactivate.
 //
 // db is the pool of your States; for a pgx pool, pass stdlib.OpenDBFromPool(pool). checks is a second pool
 // for the same database, so that the check does not queue behind requests. HealthCheck replaces that pool's
@@ -143,14 +144,18 @@ func (h *healthCheck) probeShared(ctx context.Context) error {
 	return h.probe(ctx, h.shared)
 }
 
-// probe runs a statement that changes nothing. Unlike a ping, it fails on a read-only database.
 func (h *healthCheck) probe(ctx context.Context, db *sqlpool.DB) error {
 	d, err := h.detect(ctx, db)
-	if err == nil {
-		err = db.Exec(ctx, "UPDATE "+d.quote+h.table+d.quote+" SET epoch = epoch WHERE false")
-	}
 	if err != nil {
 		return fmt.Errorf("cannot write to %s: %w", h.table, err)
+	}
+	return probeTable(ctx, db, d, h.table)
+}
+
+// probeTable runs a statement that changes nothing. Unlike a ping, it fails on a read-only database.
+func probeTable(ctx context.Context, db *sqlpool.DB, d *dialect, table string) error {
+	if err := db.Exec(ctx, "UPDATE "+d.quote+table+d.quote+" SET epoch = epoch WHERE false"); err != nil {
+		return fmt.Errorf("cannot write to %s: %w", table, err)
 	}
 	return nil
 }

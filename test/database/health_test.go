@@ -79,6 +79,26 @@ func testEitherPool(t *testing.T, site *site) {
 	}
 }
 
+// The default check needs no second pool, and runs no statement until another has failed.
+func TestStore_Check(t *testing.T) {
+	runCases(t, stores, map[string]func(*testing.T, *site){"lost table": func(t *testing.T, site *site) {
+		s := site.start(t)
+		claim(t, s, 1, 7, "")
+		if !isStale(write(t, s, 1, 6, "a")) {
+			t.Fatal("the write of an earlier owner is not stale")
+		}
+		check(t, s.Store.Check(t.Context())) // that failure concerns one row
+
+		site.exec(t, "ALTER TABLE berth_state RENAME TO lost")
+		check(t, s.Store.Check(t.Context()))
+		if err := write(t, s, 1, 7, "a"); err == nil || s.Store.Check(t.Context()) == nil {
+			t.Errorf("without the table: the write got %v, want it and the check to fail", err)
+		}
+		site.exec(t, "ALTER TABLE lost RENAME TO berth_state")
+		check(t, s.Store.Check(t.Context()))
+	}})
+}
+
 func TestHealthCheck_InvalidArguments(t *testing.T) {
 	m := &machine{driver: "sqlite", source: ":memory:"}
 	db := m.db(t)

@@ -96,6 +96,17 @@ func Host(db *sql.DB, epoch placement.Epoch, item string) error {
 	})
 }
 
+// CheckHealth is in docs/service.md.
+func CheckHealth(s *service.Service, db *sql.DB, url string) error {
+	checks, err := sql.Open("pgx", url)
+	if err != nil {
+		return err
+	}
+	defer checks.Close()
+	s.HealthCheck = sqlstate.HealthCheck(db, checks, sqlstate.Options{})
+	return s.Run(ctx)
+}
+
 // SaveOnStop is in docs/members.md.
 func SaveOnStop(kind *lookupclient.Kind) {
 	kind.Deactivate = func(a *lookupclient.Activation, d lookupclient.Deactivation) {

@@ -13,6 +13,9 @@ type Host interface {
 	IsSerial(kind string) bool
 	// NeedsProgress reports whether the member may cut the kind's downloads unless they make progress.
 	NeedsProgress(kind string) bool
+	// StoreCheck returns a health check for the stores of all kinds. That is nil if a kind has no store, or
+	// could lose something in a move.
+	StoreCheck() func(context.Context) error
 	// QueueTimeout returns how long a request of the kind may wait for its turn.
 	QueueTimeout(kind string) time.Duration
 	// HasQueue reports whether a request waits for the turn of a serial activation.

@@ -36,7 +36,7 @@ const (
 )
 
 var (
-	rolloutDefaults = variant{name: "defaults", argument: "production", strategy: "balanced"}
+	rolloutDefaults = variant{name: "defaults", argument: "production", strategy: "balanced", hasNoGroups: true}
 	rolloutReleased = variant{name: "released-rollout", argument: "production", strategy: "balanced", isReleased: true}
 )
 

@@ -113,6 +113,43 @@ func TestHealthCheck_FailsAtAWrongAddress(t *testing.T) {
 	awaitBody(t, "http://"+s.AdminListen+"/metrics", `berth_member_health_checks_total\{.*outcome="error"`)
 }
 
+// checkedStore has a check that passes. It is never asked for a value.
+type checkedStore struct {
+	lookupclient.Store[int]
+	checks *atomic.Int64
+}
+
+func (checkedStore) ID() string { return "" }
+
+func (s checkedStore) Check(context.Context) error {
+	s.checks.Add(1)
+	return nil
+}
+
+// By default, a service checks its stores, unless a move of its keys could lose something.
+func TestHealthCheck_Default(t *testing.T) {
+	t.Parallel()
+	cluster := newCluster(t)
+	startStored := func(name string, k lookupclient.Kind) (checks *atomic.Int64) {
+		checks = new(atomic.Int64)
+		s := newService(cluster, "stored")
+		s.Member.Name = placement.MemberID(name)
+		s.Member.Address = freeport.Address(t) // the default check does not dial it
+		state := &lookupclient.State[int]{Store: checkedStore{checks: checks}}
+		for kind := range s.Member.Kinds {
+			s.Member.Kinds[kind] = state.Kind(k)
+		}
+		start(t, s)
+		return checks
+	}
+	saving := startStored("saving", lookupclient.Kind{Deactivate: func(*lookupclient.Activation, lookupclient.Deactivation) {}})
+	stored := startStored("stored", lookupclient.Kind{})
+	proctest.Await(t, "two checks of the store", func() bool { return stored.Load() >= 2 })
+	if got := saving.Load(); got != 0 {
+		t.Errorf("a kind with Deactivate: got %d checks, want none", got)
+	}
+}
+
 // lineCounter counts the lines of a log.
 type lineCounter struct{ atomic.Int64 }
 

@@ -53,17 +53,14 @@ func serveProduction(p process) error {
 const maxInFlight = 1000
 
 var (
-	batches    = flag.Bool("batch", false, "a production service calls Batch instead of Update")
-	isReleased = flag.Bool("released", false, "a production service has the settings that the last release's manual recommends")
+	batches     = flag.Bool("batch", false, "a production service calls Batch instead of Update")
+	hasNoGroups = flag.Bool("no-groups", false, "a production service has no GroupCommit, like that of the tutorial")
+	isReleased  = flag.Bool("released", false, "a production service has the settings that the last release's manual recommends")
 )
 
 // newProductionService returns a service that follows the manual of its library.
 func newProductionService(p process, limits lookupclient.Kind) (*service.Service, error) {
-	carts, err := sqlstate.OpenWith[cart](context.Background(), p.db, sqlstate.Options{GroupCommit: true})
-	if err != nil {
-		return nil, err
-	}
-	checks, err := sql.Open("pgx", p.database)
+	carts, err := sqlstate.OpenWith[cart](context.Background(), p.db, sqlstate.Options{GroupCommit: !*hasNoGroups})
 	if err != nil {
 		return nil, err
 	}
@@ -77,8 +74,12 @@ func newProductionService(p process, limits lookupclient.Kind) (*service.Service
 	s := newService(p, limits, carts, write)
 	if *isReleased {
 		s.MaxInFlight, s.Member.HandOver = maxInFlight, 10*time.Second
+		checks, err := sql.Open("pgx", p.database)
+		if err != nil {
+			return nil, err
+		}
+		s.HealthCheck = sqlstate.HealthCheck(p.db, checks, sqlstate.Options{})
 	}
-	s.HealthCheck = sqlstate.HealthCheck(p.db, checks, sqlstate.Options{})
 	return s, nil
 }
 
