@@ -133,6 +133,7 @@ type stopWait struct {
 	// It is set when the wait times out.
 	leaseEnd time.Duration
 	cancel   context.CancelCauseFunc // cancels the context of Deactivate; nil for handlers
+	hasCut   bool                    // see cutForSave
 }
 
 // stopActivation begins to stop an activation, without waiting for a slot as scheduleStop does.
@@ -284,9 +285,23 @@ func (t *activationTable) discard(a *Activation, cause error) {
 	t.orphan(a, cause)
 }
 
-// stalledConnWait is how long after Kind.StopTimeout a save still waits for a client whose socket is full. With a
-// long lease, the last resort would come only after the process has run out of time to stop.
-const stalledConnWait = 5 * time.Second
+// cutDelay is how long after Kind.StopTimeout a save waits before it cuts the transfers that the revocation
+// has not ended. That can cost a client's other requests, so the client may resume first.
+const cutDelay = 5 * time.Second
+
+// cutForSave cuts the transfers that a save still waits for: after cutDelay, or before the member would
+// abandon their handlers.
+func (t *activationTable) cutForSave(a *Activation, w *stopWait) {
+	saveWaits := a.kind.Deactivate != nil && t.isCurrent(a)
+	isDue := time.Since(w.deadline) >= cutDelay || t.host.now() >= w.leaseEnd
+	if !saveWaits || !isDue || w.hasCut {
+		return
+	}
+	w.hasCut = true
+	if a.cutTransfers() {
+		w.leaseEnd = max(w.leaseEnd, t.host.now()+returnTimeMin) // a longer wait is safe
+	}
+}
 
 // checkStopWaits enforces Kind.StopTimeout.
 //
@@ -298,8 +313,8 @@ func (t *activationTable) checkStopWaits() {
 			t.revoke(a, ErrStopTimeout)
 			w.timedOut, w.leaseEnd = true, a.scope.Lease.Expiry()
 		}
-		if t.isCurrent(a) && time.Since(w.deadline) >= stalledConnWait {
-			a.closeStalledConns()
+		if w.timedOut {
+			t.cutForSave(a, w)
 		}
 		mayRelyOnLease := t.isCurrent(a) && t.host.now() < w.leaseEnd
 		if !w.timedOut || a.running || mayRelyOnLease {
@@ -308,10 +323,8 @@ func (t *activationTable) checkStopWaits() {
 		if a.state() == stateDeactivating {
 			t.recordAbandoned(a, "Kind.Deactivate", a.kind.DeactivateTimeout)
 			t.onDeactivated(a)
-		} else if t.isCurrent(a) && a.cutStalledDownloads() {
-			w.leaseEnd = t.host.now() + returnTimeMin // a longer wait is safe, and lets their handlers return
 		} else if a.abandonRequests() {
-			t.recordAbandoned(a, a.describeLateHandler(), a.kind.StopTimeout)
+			t.recordAbandoned(a, "a handler", a.kind.StopTimeout)
 			t.onStopped(a)
 		}
 	}

@@ -22,7 +22,7 @@ type timeoutStage uint8
 const (
 	stageInTime   timeoutStage = iota
 	stageCanceled              // its context is canceled, but its transfer may finish within Kind.StopTimeout
-	stageCut                   // it no longer waits for its client; after Kind.StopTimeout, only a download may still run
+	stageCut                   // it no longer waits for its client, and has Kind.StopTimeout to return
 )
 
 // returnTimeMin covers a router's own delay in ending a write, if Kind.StopTimeout is shorter.
@@ -122,24 +122,22 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 	}
 	a := t.request.activation
 	returnTime := max(a.kind.StopTimeout, returnTimeMin)
-	dependsOnClient := t.stage == stageInTime && t.transfer != nil && t.transfer.DependsOnClient(a.kind.HandlerTimeout)
+	waitsForClient := t.stage == stageInTime && t.transfer != nil && t.transfer.WaitsForClient(a.kind.HandlerTimeout)
 	switch {
-	case dependsOnClient && a.kind.hasDefaultHandlerTimeout && !a.hasQueuedRequests():
+	case waitsForClient && a.kind.hasDefaultHandlerTimeout && !a.hasQueuedRequests():
 		t.schedule(routing.StreamGrace) // the program has not asked for its streams to end
-	case dependsOnClient:
+	case waitsForClient:
 		t.stage, t.cutAt = stageCanceled, time.Now().Add(a.kind.StopTimeout)
 		t.request.Cancel(cause)
 		t.schedule(routing.StreamGrace)
 		return "a stream or a slow client's request timed out"
-	case t.stage == stageCanceled && time.Now().Before(t.cutAt) && t.transfer.MayContinue():
+	case t.stage == stageCanceled && time.Now().Before(t.cutAt) && t.transfer.MayFinish():
 		t.schedule(routing.StreamGrace)
+	case t.stage == stageCanceled && t.transfer.IsSteady(returnTime) && !a.hasQueuedRequests():
+		t.schedule(routing.StreamGrace) // a cut would help no other request, and a stop has its own timeout
 	case t.stage == stageCanceled:
 		t.stage = stageCut
-		go t.transfer.Cut(t.mayKeepSending())
-		t.schedule(returnTime)
-	case t.stage == stageCut && t.mayKeepSending():
-		t.schedule(routing.StreamGrace) // a crash could lose data, and would help no other request
-	case t.stage == stageCut && t.forceCut():
+		go t.transfer.Cut()
 		t.schedule(returnTime)
 	default:
 		t.stopped = true
@@ -148,24 +146,4 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 		return "handler timed out"
 	}
 	return ""
-}
-
-// mayKeepSending reports whether the request is a download that makes progress, and delays no other.
-func (t *handlerTimer) mayKeepSending() bool {
-	a := t.request.activation
-	download, ok := t.transfer.(routing.Download)
-	return ok && a.isFlowing(download) && !a.hasQueuedRequests() && !t.blocksSave(download)
-}
-
-// forceCut reports whether the request is a download with a write that it has now limited.
-func (t *handlerTimer) forceCut() bool {
-	download, ok := t.transfer.(routing.Download)
-	return ok && download.ForceCut()
-}
-
-// blocksSave reports whether a save waits for one long write, within which the handler cannot see its context.
-func (t *handlerTimer) blocksSave(download routing.Download) bool {
-	a := t.request.activation
-	awaitsSave := a.kind.Deactivate != nil && a.stopCause() != nil
-	return awaitsSave && download.IsInLongWrite(max(a.kind.StopTimeout, returnTimeMin))
 }

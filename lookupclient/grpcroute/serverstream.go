@@ -101,10 +101,11 @@ type streamScope struct {
 	stream *serverStream
 }
 
-func (c *streamScope) DependsOnClient(time.Duration) bool { return true }
-func (c *streamScope) MayContinue() bool                  { return c.stream.mayContinue() }
+func (c *streamScope) WaitsForClient(time.Duration) bool { return true }
+func (c *streamScope) MayFinish() bool                   { return c.stream.mayContinue() }
+func (c *streamScope) IsSteady(time.Duration) bool       { return false }
 
-func (c *streamScope) Cut(bool) {
+func (c *streamScope) Cut() {
 	c.stream.ended.Store(true)
 	c.stream.stopWaiting()
 }

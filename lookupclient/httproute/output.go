@@ -115,7 +115,9 @@ func (o *output) hold(p []byte) (int, error) {
 	if err := o.send(); err != nil {
 		return 0, err
 	}
-	o.exchange.recordProgress()
+	if err := o.exchange.nextPart(); err != nil {
+		return 0, err
+	}
 	return o.pass(p)
 }
 
@@ -131,7 +133,9 @@ func (o *output) pass(p []byte) (written int, _ error) {
 		if written == len(p) {
 			return written, nil
 		}
-		o.exchange.recordProgress()
+		if err := o.exchange.nextPart(); err != nil {
+			return written, err
+		}
 	}
 }
 

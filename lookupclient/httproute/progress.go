@@ -12,13 +12,14 @@ import (
 // splitsWrite reports whether a write of n bytes must go in parts. That costs system calls, and middleware sees it.
 func (x *exchange) splitsWrite(n int) bool { return x.needsProgress && n > paceBytes }
 
-// recordProgress records that the client has taken a part of the current write.
-func (x *exchange) recordProgress() {
+// nextPart records that the client has taken a part of the current write, and returns nil if another may follow.
+func (x *exchange) nextPart() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.in.Context().Err() == nil { // net/http also cancels it if a write fails
 		x.flowedAt = time.Now()
 	}
+	return x.refuseLateWrite()
 }
 
 // copyToClient is like [io.Copy] to the server's writer, but records the progress.
@@ -55,7 +56,9 @@ func (x *exchange) sendFile(w io.ReaderFrom, file *io.LimitedReader) (sent int64
 		if err != nil || n < paceBytes || file.N <= 0 {
 			return sent, err
 		}
-		x.recordProgress()
+		if err := x.nextPart(); err != nil {
+			return sent, err
+		}
 	}
 }
 
@@ -66,6 +69,9 @@ type progressReader struct {
 }
 
 func (r progressReader) Read(p []byte) (int, error) {
-	defer r.exchange.recordProgress()
-	return r.source.Read(p)
+	n, err := r.source.Read(p)
+	if err != nil {
+		return n, err
+	}
+	return n, r.exchange.nextPart()
 }

@@ -7,15 +7,12 @@ import (
 	"github.com/berth/berth/lookupclient/internal/route"
 )
 
-// This file ends a request that has run past Kind.HandlerTimeout because of its client.
+// This file lets the member end a request that is late because of its client.
 
-var (
-	_ route.Transfer = (*exchange)(nil)
-	_ route.Download = (*exchange)(nil)
-)
+var _ route.Transfer = (*exchange)(nil)
 
-// DependsOnClient implements [route.Transfer].
-func (x *exchange) DependsOnClient(limit time.Duration) bool {
+// WaitsForClient implements [route.Transfer].
+func (x *exchange) WaitsForClient(limit time.Duration) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	isStream := x.hijacked || x.flushed.Load()
@@ -25,78 +22,29 @@ func (x *exchange) DependsOnClient(limit time.Duration) bool {
 	return isStream || isWaiting || hasWaited
 }
 
-// MayContinue implements [route.Transfer].
-func (x *exchange) MayContinue() bool {
+// MayFinish implements [route.Transfer].
+func (x *exchange) MayFinish() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.streamDone == nil && !x.hijacked
 }
 
+// IsSteady implements [route.Transfer]. Only a download can be.
+func (x *exchange) IsSteady(period time.Duration) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return !x.isStream() && !x.hijacked && time.Since(x.flowedAt) < period
+}
+
 // Cut implements [route.Transfer]. A handler that has not begun its response can still send one.
-func (x *exchange) Cut(sparesDownload bool) {
+func (x *exchange) Cut() {
 	x.mu.Lock()
 	upgraded := x.upgraded
+	x.isCut = true
 	x.mu.Unlock()
 	if upgraded != nil {
 		upgraded.isCut.Store(true)
 		_ = upgraded.Close()
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.isSpared = sparesDownload && x.interruption == nil && !x.isStream() && !x.detached
-	x.interruptLocked(lookupclient.ErrHandlerTimeout)
-}
-
-// ForceCut implements [route.Download].
-func (x *exchange) ForceCut() bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.limitSparedWrite() || x.limitHiddenWrite() || x.closeStalledConn() || x.refuseSlowWrites()
-}
-
-// limitSparedWrite ends the exemption of a download, and reports whether that ends it. The caller holds mu.
-func (x *exchange) limitSparedWrite() bool {
-	if !x.isSpared {
-		return false
-	}
-	x.isSpared = false
-	x.limitWrite()
-	// Over HTTP/2, the deadline also ends a download that pauses between two writes.
-	return !x.isHidden && (x.writing > 0 || x.in.ProtoMajor == 2)
-}
-
-// refuseSlowWrites makes the next write to a slow client fail, and reports whether that is new. Such a download
-// is late because of its client, even if it is just between two writes. The caller holds mu.
-func (x *exchange) refuseSlowWrites() bool {
-	isUnreachable := x.isHidden && !route.HasServerWriter(x.in.Context())
-	if !x.isSlow || x.refusesWrites || isUnreachable {
-		return false
-	}
-	x.refusesWrites = true
-	return true
-}
-
-// limitHiddenWrite limits a blocked write behind middleware, and reports whether there is one. The caller holds mu.
-func (x *exchange) limitHiddenWrite() bool {
-	isBlocked := x.writing > 0 && x.isHidden
-	if !isBlocked || x.isForced || !route.HasServerWriter(x.in.Context()) {
-		return false
-	}
-	x.isForced = true
-	x.limitWrite()
-	return true
-}
-
-// IsFlowing implements [route.Download].
-func (x *exchange) IsFlowing(period time.Duration) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return time.Since(x.flowedAt) < period
-}
-
-// IsInLongWrite implements [route.Download].
-func (x *exchange) IsInLongWrite(period time.Duration) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.writing > 0 && time.Since(x.writeBegan) >= period
+	x.interrupt(lookupclient.ErrHandlerTimeout)
 }

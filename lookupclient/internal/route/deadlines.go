@@ -37,9 +37,6 @@ func (s *serverWriter) Value(key any) any {
 	return s.Context.Value(key)
 }
 
-// HasServerWriter reports whether ctx comes from [WithServerWriter].
-func HasServerWriter(ctx context.Context) bool { return ctx.Value(serverWriterKey{}) != nil }
-
 // SetReadDeadline sets the deadline through w, or else through the server's writer, if ctx has that.
 func SetReadDeadline(ctx context.Context, w http.ResponseWriter, t time.Time) {
 	setDeadline(ctx, w, (*http.ResponseController).SetReadDeadline, t)

@@ -21,15 +21,14 @@ func RememberConns(server *http.Server) {
 	}
 }
 
-// CloseConn closes the connection of a request, and reports whether ctx has that.
-func CloseConn(ctx context.Context) bool {
+// CloseConn closes the connection of a request, if ctx has that.
+func CloseConn(ctx context.Context) {
 	conn, ok := ctx.Value(serverConnKey{}).(net.Conn)
 	if !ok {
-		return false
+		return
 	}
 	if secure, isTLS := conn.(*tls.Conn); isTLS {
 		conn = secure.NetConn() // TLS would first send an alert, which can block
 	}
 	_ = conn.Close()
-	return true
 }

@@ -102,14 +102,16 @@ func TestHandlerTimeout_FlowingDownloadCompletes(t *testing.T) {
 	export := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		for i := range 10 {
 			fmt.Fprint(w, i)
-			_ = http.NewResponseController(w).Flush()
+			if http.NewResponseController(w).Flush() != nil {
+				return
+			}
 			time.Sleep(time.Second)
 		}
 	})
-	for name, tt := range map[string]struct{ serial, otherRequest, wantCrash bool }{
+	for name, tt := range map[string]struct{ serial, otherRequest, wantCut bool }{
 		"beside another request":   {otherRequest: true},
 		"alone in its turn":        {serial: true},
-		"ahead of another request": {serial: true, otherRequest: true, wantCrash: true},
+		"ahead of another request": {serial: true, otherRequest: true, wantCut: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -124,12 +126,12 @@ func TestHandlerTimeout_FlowingDownloadCompletes(t *testing.T) {
 						return nil
 					})
 				}
-				if got, err := read(resp, err); got.body != "0123456789" || err != nil {
-					t.Errorf("got %q, %v; want the whole export", got.body, err)
+				if got, err := read(resp, err); (err != nil) != tt.wantCut || (err == nil && got.body != "0123456789") {
+					t.Errorf("got %q, %v; want an error: %t, and otherwise the whole export", got.body, err, tt.wantCut)
 				}
 				time.Sleep(time.Second)
-				if crashed := router.Member.State().Held == 0; crashed != tt.wantCrash {
-					t.Errorf("got crashed = %t, want %t", crashed, tt.wantCrash)
+				if router.Member.State().Held == 0 {
+					t.Error("the activation has crashed")
 				}
 			})
 		})

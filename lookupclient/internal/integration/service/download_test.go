@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -99,15 +98,6 @@ type albumService struct {
 	*fleet
 	tls           *tls.Config // for the server and its clients, or nil
 	saves, losses atomic.Int64
-	hasNamedCause atomic.Bool // the log blames a response for an abandoned stop
-}
-
-// Write receives the service's log.
-func (a *albumService) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("still sending a response")) {
-		a.hasNamedCause.Store(true)
-	}
-	return len(line), nil
 }
 
 func startAlbumService(t *testing.T, kind lookupclient.Kind, middleware, file string) *albumService {
@@ -131,7 +121,6 @@ func newAlbumService(t *testing.T, kind lookupclient.Kind, middleware, file stri
 		}
 	}
 	a.configure = func(s *service.Service) {
-		s.Client.Logger = slog.New(slog.NewTextHandler(a, nil))
 		s.OnArrival = albumMiddleware[middleware]
 		s.Server.TLSConfig = config.Clone()
 		s.Server.Protocols = new(http.Protocols)
@@ -351,23 +340,19 @@ func TestStop_LongWritePastHandlerTimeoutKeepsTheState(t *testing.T) {
 	})
 }
 
-// Only middleware that hides the writer lets a long write outlast a stop.
+// No download costs a key its save, however it is written, and whatever the middleware.
 func TestStop_SteadyDownload(t *testing.T) {
+	file := writeAlbum(t)
 	forEachDownload(t, func(t *testing.T, middleware string, isHTTP2 bool) {
-		a := startAlbumService(t, lookupclient.Kind{}, middleware, "")
-		body := a.open("one Write", isHTTP2)
-		isComplete := make(chan bool, 1)
-		a.tasks.Go(func() { isComplete <- readAlbum(body) })
-		a.stopKey("one Write")
-
-		type result struct{ isComplete, isSaved, hasNamedCause bool }
-		got := result{<-isComplete, a.saves.Load() == 1, a.hasNamedCause.Load()}
-		want := result{isComplete: true, hasNamedCause: true}
-		if middleware == "none" {
-			want = result{isSaved: true}
-		}
-		if got != want {
-			t.Errorf("got %+v, want %+v", got, want)
+		a := startAlbumService(t, lookupclient.Kind{}, middleware, file)
+		for style := range albumStyles {
+			body := a.open(style, isHTTP2)
+			isComplete := make(chan bool, 1)
+			a.tasks.Go(func() { isComplete <- readAlbum(body) })
+			a.stopKey(style)
+			if saves := a.saves.Swap(0); <-isComplete || saves != 1 {
+				t.Errorf("%s: got %d saves, want one, and a download that is cut", style, saves)
+			}
 		}
 	})
 }

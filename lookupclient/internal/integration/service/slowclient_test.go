@@ -1,6 +1,7 @@
 package service_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -90,7 +91,9 @@ func TestHandlerTimeout_SteadyDownloadBehindMiddleware(t *testing.T) {
 		t.Run(fmt.Sprint("serial=", isSerial), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := startFileService(t, lookupclient.Kind{HandlerTimeout: smallTimeout, StopTimeout: smallStopTimeout, Serial: isSerial})
-				readSteadily(t, f, writeBytes, func() {})
+				if took, err := readSteadily(f, writeBytes, func() {}); err != nil {
+					t.Errorf("got %v after %v, want the download to continue", err, took)
+				}
 			})
 		})
 	}
@@ -100,9 +103,12 @@ func TestStop_SteadyDownloadBehindMiddleware(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startFileService(t, lookupclient.Kind{StopTimeout: smallStopTimeout})
 		client := f.cluster.Client()
-		readSteadily(t, f, 1<<20, func() {
+		took, err := readSteadily(f, 1<<20, func() {
 			f.tasks.Go(func() { _ = client.Remove(t.Context(), placement.Identity{Kind: "file", Key: "1"}, 0, nil) })
 		})
+		if !errors.Is(err, io.ErrUnexpectedEOF) || took < smallStopTimeout {
+			t.Errorf("got %v after %v, want a broken connection after StopTimeout", err, took)
+		}
 	})
 }
 
@@ -117,16 +123,17 @@ func startFileService(t *testing.T, kind lookupclient.Kind) *fleet {
 	return f
 }
 
-// readSteadily fails the test if a download ends early. Each of the handler's writes blocks for 1.5s.
-func readSteadily(t *testing.T, f *fleet, writeBytes int64, onResponse func()) {
+// readSteadily returns an error if a download ends early. Each of the handler's writes blocks for 1.5s.
+func readSteadily(f *fleet, writeBytes int64, onResponse func()) (took time.Duration, _ error) {
 	resp := must(f.users.Get("http://w1:80/files/1"))
 	defer resp.Body.Close()
 	onResponse()
 	for begin := time.Now(); time.Since(begin) < smallTimeout+4*smallStopTimeout; time.Sleep(1500 * time.Millisecond) {
 		if _, err := io.CopyN(io.Discard, resp.Body, writeBytes); err != nil {
-			t.Fatalf("got %v after %v, want the download to continue", err, time.Since(begin))
+			return time.Since(begin), err
 		}
 	}
+	return 0, nil
 }
 
 func TestFirstRequest_WriteTimeoutBehindMiddleware(t *testing.T) {
