@@ -3,6 +3,7 @@ package grpcroute
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/berth/berth/internal/deadconn"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
@@ -25,6 +27,7 @@ type Router struct {
 // NewRouter returns a router that finds owners with client and dials them with options, which must
 // include transport credentials. It disables the retry policies of gRPC, which could repeat a call
 // that was handled. By default it waits 2s for a connection, and reconnects at least every second.
+// Its default dialer uses no proxy, and fails a connection within 25s if the owner's host becomes unreachable.
 func NewRouter(client *lookupclient.Client, options ...grpc.DialOption) *Router {
 	// With gRPC's defaults, a dead host would use up a call's deadline, and a member that restarts
 	// at the same address would be unreachable for up to two minutes.
@@ -32,6 +35,10 @@ func NewRouter(client *lookupclient.Client, options ...grpc.DialOption) *Router 
 		Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 		MinConnectTimeout: 2 * time.Second,
 	})}
+	// gRPC's own pings would need the consent of each owner's server.
+	defaults = append(defaults, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+		return deadconn.Dialer{}.DialContext(ctx, "tcp", address)
+	}))
 	options = slices.Concat(defaults, options, []grpc.DialOption{grpc.WithDisableRetry()})
 	return &Router{client: client, pool: connPool{options: options, conns: map[string]*pooledConn{}}}
 }

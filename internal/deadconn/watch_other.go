@@ -1,0 +1,10 @@
+//go:build !linux
+
+package deadconn
+
+import (
+	"net"
+	"time"
+)
+
+func watch(*net.TCPConn, time.Duration) {}

@@ -1,0 +1,2 @@
+// Package blackhole partitions a real socket from the network, without privileges. It needs Linux.
+package blackhole
