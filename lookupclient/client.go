@@ -81,6 +81,7 @@ func (c *Client) Conn() *Conn { return c.conn }
 // [Member.Do] cannot start an activation.
 func (c *Client) Close() error {
 	err := c.conn.Close()
+	c.owners.Keys.Close()
 	if c.cache != nil {
 		c.cache.close()
 	}

@@ -25,8 +25,8 @@ type Proxy struct {
 	Rewrite func(out *http.Request)
 	// Inspect, if not nil, may change the response before the client sees it. Its error goes to Fail.
 	Inspect func(*http.Response) error
-	// AfterHeader, if not nil, is called once the client's writer has got the final headers, before the body is read.
-	AfterHeader func()
+	// Writer, if not nil, is called after Inspect, and returns the writer that replaces the client's.
+	Writer func() http.ResponseWriter
 	// Fail responds if there is no response to pass on. It is required.
 	Fail func(http.ResponseWriter, *http.Request, error)
 	// SameMiddleware indicates that the other server runs the middleware that is around the proxy.

@@ -25,7 +25,7 @@ var errNoHeaders = fmt.Errorf("wait for the response's headers: %w", os.ErrDeadl
 
 // Transport is an HTTP/1.1 transport whose ResponseHeaderTimeout grows with the request's body. That
 // timeout begins after the last write, when megabytes may still be in socket buffers. Transport also
-// applies [LimitResends].
+// applies [WithoutResends].
 //
 // The context of each request must end eventually, as that of a handler does.
 type Transport struct {
@@ -43,7 +43,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // RoundTripWhile is like RoundTrip, but grants each extra second only if alive returns true.
 func (t *Transport) RoundTripWhile(req *http.Request, alive func() bool) (*http.Response, error) {
-	req = LimitResends(req)
+	req = WithoutResends(req)
 	short := req.ContentLength >= 0 && req.ContentLength <= ShortBodyBytes
 	if req.Body == nil || short {
 		return t.Base.RoundTrip(req)

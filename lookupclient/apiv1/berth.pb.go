@@ -9871,7 +9871,10 @@ type Welcome struct {
 	// Always true. Without it, a member of 0.13.0 sends no AlarmReports.
 	KnowsAlarms bool `protobuf:"varint,60,opt,name=knows_alarms,json=knowsAlarms,proto3" json:"knows_alarms,omitempty"`
 	// Set if the lists have another digest than revocations_digest of the request.
-	Revocations   *Revocations `protobuf:"bytes,61,opt,name=revocations,proto3" json:"revocations,omitempty"`
+	Revocations *Revocations `protobuf:"bytes,61,opt,name=revocations,proto3" json:"revocations,omitempty"`
+	// A secret for each of the member's kinds. With it, the members of a kind sign the requests that they
+	// send each other. A leader of 0.13.0 sends none.
+	PeerKeys      map[string][]byte `protobuf:"bytes,62,rep,name=peer_keys,json=peerKeys,proto3" json:"peer_keys,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9965,6 +9968,13 @@ func (x *Welcome) GetKnowsAlarms() bool {
 func (x *Welcome) GetRevocations() *Revocations {
 	if x != nil {
 		return x.Revocations
+	}
+	return nil
+}
+
+func (x *Welcome) GetPeerKeys() map[string][]byte {
+	if x != nil {
+		return x.PeerKeys
 	}
 	return nil
 }
@@ -16221,7 +16231,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16233,7 +16243,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16290,7 +16300,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16302,7 +16312,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16378,7 +16388,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16390,7 +16400,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16438,7 +16448,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16450,7 +16460,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16517,7 +16527,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16529,7 +16539,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16606,7 +16616,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16618,7 +16628,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16696,7 +16706,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16708,7 +16718,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16761,7 +16771,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16773,7 +16783,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16832,7 +16842,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[206]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16844,7 +16854,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[206]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17693,7 +17703,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05owned\x18\x1e \x01(\v2\x0f.berth.v1.OwnedH\x00R\x05owned\x12:\n" +
 	"\falarm_orders\x18< \x01(\v2\x15.berth.v1.AlarmOrdersH\x00R\valarmOrders\x12@\n" +
 	"\x0ealarm_outcomes\x18= \x01(\v2\x17.berth.v1.AlarmOutcomesH\x00R\ralarmOutcomesB\t\n" +
-	"\amessage\"\xbd\x02\n" +
+	"\amessage\"\xb8\x03\n" +
 	"\aWelcome\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x18\n" +
@@ -17703,7 +17713,11 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04term\x18\x06 \x01(\x04R\x04term\x12+\n" +
 	"\aservers\x18\a \x01(\v2\x11.berth.v1.ServersR\aservers\x12!\n" +
 	"\fknows_alarms\x18< \x01(\bR\vknowsAlarms\x127\n" +
-	"\vrevocations\x18= \x01(\v2\x15.berth.v1.RevocationsR\vrevocations\"\xd7\x01\n" +
+	"\vrevocations\x18= \x01(\v2\x15.berth.v1.RevocationsR\vrevocations\x12<\n" +
+	"\tpeer_keys\x18> \x03(\v2\x1f.berth.v1.Welcome.PeerKeysEntryR\bpeerKeys\x1a;\n" +
+	"\rPeerKeysEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd7\x01\n" +
 	"\x05Alive\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12+\n" +
@@ -18442,7 +18456,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 207)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 208)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -18656,48 +18670,49 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	nil,                                // 209: berth.v1.Resume.MaxActivatingEntry
 	nil,                                // 210: berth.v1.Resume.IdleTimeoutMsEntry
 	(*KindRequests_Key)(nil),           // 211: berth.v1.KindRequests.Key
-	nil,                                // 212: berth.v1.ServerStatusResponse.SettingsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 213: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 214: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 215: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 216: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 217: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 218: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 219: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 220: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 221: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 222: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 223: google.protobuf.Duration
+	nil,                                // 212: berth.v1.Welcome.PeerKeysEntry
+	nil,                                // 213: berth.v1.ServerStatusResponse.SettingsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 214: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 215: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 216: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 217: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 218: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 219: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 220: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 221: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 222: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 223: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 224: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	222, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	223, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	223, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	223, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	224, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	224, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
 	199, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	223, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	224, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	223, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	224, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	16,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	19,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	23,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	222, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	222, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	222, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	222, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	223, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	223, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	223, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	223, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
 	200, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	222, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	223, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	24,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	44,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
 	47,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	223, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	223, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	223, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	224, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	224, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	224, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	15,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	223, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	224, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	27,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	19,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	16,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -18715,11 +18730,11 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	16,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	20,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	28,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	223, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	224, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	28,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	223, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	224, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -18735,12 +18750,12 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	201, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
 	16,  // 63: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	29,  // 64: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	222, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	223, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	2,   // 66: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
 	44,  // 67: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	19,  // 68: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	222, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	223, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	223, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	224, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
 	2,   // 71: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
 	47,  // 72: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
 	19,  // 73: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
@@ -18748,7 +18763,7 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	19,  // 75: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
 	202, // 76: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 77: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	223, // 78: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	224, // 78: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	2,   // 79: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
 	52,  // 80: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	19,  // 81: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
@@ -18758,17 +18773,17 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 85: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	52,  // 86: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	19,  // 87: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	223, // 88: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	224, // 88: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	19,  // 89: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
 	19,  // 90: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
 	64,  // 91: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
 	64,  // 92: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	222, // 93: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	222, // 94: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	223, // 93: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	223, // 94: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	2,   // 95: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
 	66,  // 96: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	19,  // 97: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	223, // 98: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	224, // 98: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	28,  // 99: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	66,  // 100: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	16,  // 101: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
@@ -18776,33 +18791,33 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 103: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 104: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
 	203, // 105: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	223, // 106: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	224, // 106: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	2,   // 107: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
 	73,  // 108: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	19,  // 109: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	28,  // 110: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
 	204, // 111: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	223, // 112: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	224, // 112: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	73,  // 113: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	19,  // 114: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	223, // 115: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	224, // 115: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
 	78,  // 116: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	81,  // 117: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
 	19,  // 118: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
 	4,   // 119: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
 	205, // 120: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
 	206, // 121: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
-	223, // 122: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	224, // 122: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
 	28,  // 123: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
 	78,  // 124: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	19,  // 125: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	223, // 126: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	223, // 127: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	223, // 128: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	224, // 126: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	224, // 127: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	224, // 128: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	28,  // 129: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
 	84,  // 130: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
 	19,  // 131: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	223, // 132: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	224, // 132: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
 	89,  // 133: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 134: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
 	19,  // 135: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
@@ -18812,22 +18827,22 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	96,  // 139: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
 	5,   // 140: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
 	6,   // 141: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	223, // 142: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	222, // 143: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	224, // 142: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	223, // 143: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
 	5,   // 144: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	223, // 145: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	223, // 146: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	224, // 145: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	224, // 146: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
 	28,  // 147: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	223, // 148: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	223, // 149: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	224, // 148: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	224, // 149: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
 	19,  // 150: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	223, // 151: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	224, // 151: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
 	89,  // 152: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 153: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 154: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
 	28,  // 155: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
 	95,  // 156: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	223, // 157: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	224, // 157: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
 	19,  // 158: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
 	2,   // 159: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
 	95,  // 160: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
@@ -18856,7 +18871,7 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	209, // 183: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
 	210, // 184: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
 	114, // 185: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
-	223, // 186: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
+	224, // 186: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
 	211, // 187: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
 	109, // 188: berth.v1.Confirm.held:type_name -> berth.v1.Held
 	117, // 189: berth.v1.Failed.failures:type_name -> berth.v1.Failure
@@ -18879,230 +18894,231 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	131, // 206: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
 	135, // 207: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
 	139, // 208: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	223, // 209: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	224, // 209: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
 	160, // 210: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
 	159, // 211: berth.v1.Welcome.revocations:type_name -> berth.v1.Revocations
-	223, // 212: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	160, // 213: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	159, // 214: berth.v1.Alive.revocations:type_name -> berth.v1.Revocations
-	109, // 215: berth.v1.Activate.held:type_name -> berth.v1.Held
-	109, // 216: berth.v1.Owned.held:type_name -> berth.v1.Held
-	109, // 217: berth.v1.Stop.held:type_name -> berth.v1.Held
-	134, // 218: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	109, // 219: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	136, // 220: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
-	109, // 221: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
-	138, // 222: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
-	7,   // 223: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
-	109, // 224: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
-	140, // 225: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	154, // 226: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	19,  // 227: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	24,  // 228: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	149, // 229: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	151, // 230: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	222, // 231: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	153, // 232: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	150, // 233: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	152, // 234: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	148, // 235: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
-	147, // 236: berth.v1.StatusResponse.overdue_alarm:type_name -> berth.v1.OverdueAlarm
-	223, // 237: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
-	8,   // 238: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 239: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	223, // 240: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 241: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	222, // 242: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	223, // 243: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	223, // 244: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	154, // 245: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	212, // 246: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
-	160, // 247: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	159, // 248: berth.v1.DiscoverResponse.revocations:type_name -> berth.v1.Revocations
-	19,  // 249: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 250: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	2,   // 251: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
-	213, // 252: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	52,  // 253: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	73,  // 254: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	222, // 255: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
-	171, // 256: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	171, // 257: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	171, // 258: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	214, // 259: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	214, // 260: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	215, // 261: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	216, // 262: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	174, // 263: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 264: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	96,  // 265: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	96,  // 266: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 267: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 268: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 269: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	174, // 270: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	215, // 271: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	216, // 272: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	217, // 273: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	218, // 274: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	219, // 275: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	220, // 276: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	179, // 277: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 278: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 279: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 280: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	182, // 281: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 282: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	222, // 283: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 284: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 285: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	186, // 286: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	187, // 287: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	191, // 288: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	185, // 289: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	222, // 290: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 291: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 292: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	52,  // 293: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	95,  // 294: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	84,  // 295: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	73,  // 296: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	66,  // 297: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	223, // 298: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
-	14,  // 299: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
-	2,   // 300: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
-	191, // 301: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
-	190, // 302: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
-	19,  // 303: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
-	222, // 304: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
-	222, // 305: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
-	222, // 306: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 307: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	52,  // 308: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 309: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	66,  // 310: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	222, // 311: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	73,  // 312: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
-	73,  // 313: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
-	194, // 314: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	193, // 315: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	194, // 316: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 317: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 318: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	97,  // 319: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	101, // 320: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	198, // 321: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 322: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	197, // 323: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	196, // 324: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 325: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 326: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 327: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 328: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	98,  // 329: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	102, // 330: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	73,  // 331: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	73,  // 332: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	221, // 333: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 334: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 335: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 336: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 337: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 338: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 339: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 340: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	41,  // 341: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
-	45,  // 342: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	48,  // 343: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	50,  // 344: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	180, // 345: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	183, // 346: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	53,  // 347: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	55,  // 348: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	57,  // 349: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	59,  // 350: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	61,  // 351: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	110, // 352: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	63,  // 353: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	67,  // 354: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	69,  // 355: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	71,  // 356: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	74,  // 357: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	76,  // 358: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	79,  // 359: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	82,  // 360: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	85,  // 361: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	87,  // 362: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	90,  // 363: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	92,  // 364: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	97,  // 365: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	99,  // 366: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	101, // 367: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	103, // 368: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	105, // 369: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	107, // 370: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	145, // 371: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	155, // 372: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	157, // 373: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	161, // 374: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	188, // 375: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
-	163, // 376: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	165, // 377: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	167, // 378: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	169, // 379: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	192, // 380: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 381: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 382: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 383: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 384: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 385: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 386: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 387: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	42,  // 388: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
-	46,  // 389: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	49,  // 390: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	51,  // 391: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	181, // 392: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	184, // 393: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	54,  // 394: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	56,  // 395: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	58,  // 396: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	60,  // 397: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	62,  // 398: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	126, // 399: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	65,  // 400: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	68,  // 401: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	70,  // 402: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	72,  // 403: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	75,  // 404: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	77,  // 405: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	80,  // 406: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	83,  // 407: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	86,  // 408: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	88,  // 409: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	91,  // 410: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	93,  // 411: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	98,  // 412: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	100, // 413: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	102, // 414: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	104, // 415: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	106, // 416: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	108, // 417: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	146, // 418: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	156, // 419: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	158, // 420: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	162, // 421: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	189, // 422: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
-	164, // 423: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	166, // 424: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	168, // 425: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	170, // 426: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	195, // 427: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	381, // [381:428] is the sub-list for method output_type
-	334, // [334:381] is the sub-list for method input_type
-	334, // [334:334] is the sub-list for extension type_name
-	334, // [334:334] is the sub-list for extension extendee
-	0,   // [0:334] is the sub-list for field type_name
+	212, // 212: berth.v1.Welcome.peer_keys:type_name -> berth.v1.Welcome.PeerKeysEntry
+	224, // 213: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	160, // 214: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	159, // 215: berth.v1.Alive.revocations:type_name -> berth.v1.Revocations
+	109, // 216: berth.v1.Activate.held:type_name -> berth.v1.Held
+	109, // 217: berth.v1.Owned.held:type_name -> berth.v1.Held
+	109, // 218: berth.v1.Stop.held:type_name -> berth.v1.Held
+	134, // 219: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	109, // 220: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	136, // 221: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
+	109, // 222: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
+	138, // 223: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
+	7,   // 224: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
+	109, // 225: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
+	140, // 226: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
+	154, // 227: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	19,  // 228: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	24,  // 229: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	149, // 230: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	151, // 231: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	223, // 232: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	153, // 233: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	150, // 234: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	152, // 235: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	148, // 236: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
+	147, // 237: berth.v1.StatusResponse.overdue_alarm:type_name -> berth.v1.OverdueAlarm
+	224, // 238: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
+	8,   // 239: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 240: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	224, // 241: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 242: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	223, // 243: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	224, // 244: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	224, // 245: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	154, // 246: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	213, // 247: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
+	160, // 248: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	159, // 249: berth.v1.DiscoverResponse.revocations:type_name -> berth.v1.Revocations
+	19,  // 250: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 251: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 252: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	214, // 253: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	52,  // 254: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	73,  // 255: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	223, // 256: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
+	171, // 257: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	171, // 258: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	171, // 259: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	215, // 260: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	215, // 261: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	216, // 262: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	217, // 263: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	174, // 264: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 265: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	96,  // 266: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	96,  // 267: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 268: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 269: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 270: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	174, // 271: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	216, // 272: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	217, // 273: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	218, // 274: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	219, // 275: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	220, // 276: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	221, // 277: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	179, // 278: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 279: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 280: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 281: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	182, // 282: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 283: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	223, // 284: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 285: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 286: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	186, // 287: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	187, // 288: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	191, // 289: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	185, // 290: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	223, // 291: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 292: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 293: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	52,  // 294: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	95,  // 295: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	84,  // 296: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	73,  // 297: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	66,  // 298: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	224, // 299: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
+	14,  // 300: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
+	2,   // 301: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
+	191, // 302: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
+	190, // 303: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
+	19,  // 304: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
+	223, // 305: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
+	223, // 306: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
+	223, // 307: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 308: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	52,  // 309: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 310: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	66,  // 311: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	223, // 312: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	73,  // 313: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
+	73,  // 314: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
+	194, // 315: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	193, // 316: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	194, // 317: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 318: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 319: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	97,  // 320: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	101, // 321: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	198, // 322: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 323: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	197, // 324: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	196, // 325: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 326: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 327: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 328: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 329: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	98,  // 330: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	102, // 331: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	73,  // 332: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	73,  // 333: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	222, // 334: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 335: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 336: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 337: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 338: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 339: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 340: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 341: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	41,  // 342: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
+	45,  // 343: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	48,  // 344: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	50,  // 345: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	180, // 346: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	183, // 347: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	53,  // 348: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	55,  // 349: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	57,  // 350: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	59,  // 351: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	61,  // 352: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	110, // 353: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	63,  // 354: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	67,  // 355: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	69,  // 356: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	71,  // 357: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	74,  // 358: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	76,  // 359: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	79,  // 360: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	82,  // 361: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	85,  // 362: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	87,  // 363: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	90,  // 364: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	92,  // 365: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	97,  // 366: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	99,  // 367: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	101, // 368: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	103, // 369: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	105, // 370: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	107, // 371: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	145, // 372: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	155, // 373: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	157, // 374: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	161, // 375: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	188, // 376: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
+	163, // 377: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	165, // 378: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	167, // 379: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	169, // 380: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	192, // 381: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 382: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 383: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 384: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 385: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 386: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 387: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 388: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	42,  // 389: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
+	46,  // 390: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	49,  // 391: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	51,  // 392: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	181, // 393: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	184, // 394: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	54,  // 395: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	56,  // 396: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	58,  // 397: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	60,  // 398: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	62,  // 399: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	126, // 400: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	65,  // 401: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	68,  // 402: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	70,  // 403: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	72,  // 404: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	75,  // 405: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	77,  // 406: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	80,  // 407: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	83,  // 408: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	86,  // 409: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	88,  // 410: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	91,  // 411: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	93,  // 412: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	98,  // 413: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	100, // 414: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	102, // 415: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	104, // 416: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	106, // 417: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	108, // 418: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	146, // 419: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	156, // 420: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	158, // 421: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	162, // 422: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	189, // 423: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
+	164, // 424: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	166, // 425: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	168, // 426: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	170, // 427: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	195, // 428: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	382, // [382:429] is the sub-list for method output_type
+	335, // [335:382] is the sub-list for method input_type
+	335, // [335:335] is the sub-list for extension type_name
+	335, // [335:335] is the sub-list for extension extendee
+	0,   // [0:335] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -19159,7 +19175,7 @@ func file_lookupclient_apiv1_berth_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      15,
-			NumMessages:   207,
+			NumMessages:   208,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

@@ -11,16 +11,15 @@
 //			… // a.Value is the state; fence writes with a.Epoch
 //		}))
 //
-// [Wrap] puts a whole framework behind such a handler. Call [Router.Shutdown] before the process exits.
+// [Wrap] puts a whole framework behind such a handler. If middleware is around the handler instead, the
+// server needs [Outermost]. Call [Router.Shutdown] before the process exits.
 //
 // [Router.Do] calls an owner directly, and [Router.Forward] is a gateway that owns nothing. Set
 // Config.Cache on the client, or each request also costs a call to the cluster.
 //
-// As for any client, net/http itself resends a request that HTTP defines as idempotent (GET, HEAD,
-// OPTIONS, TRACE, or one with an Idempotency-Key or X-Idempotency-Key header) if a reused
-// connection breaks. One owner may then handle a write twice, and a read once more for each idle
-// connection. The router never takes such a request to a second owner, and never
-// reports it as not handled.
+// No write is resent. As for any client, net/http itself resends a read (GET, HEAD, OPTIONS or TRACE) if a
+// reused connection breaks. One owner may then handle it once more for each idle connection. The router
+// never takes such a request to a second owner, and never reports it as not handled.
 //
 // # Serial kinds
 //

@@ -36,11 +36,7 @@ func newOutput(x *exchange, takesTurn, routedOverHTTP2 bool) output {
 	if takesTurn {
 		o.pace = &paceMonitor{}
 	}
-	if routedOverHTTP2 { // middleware may compress the body, and remove the header later
-		_, wrapped := w.(interface{ Unwrap() http.ResponseWriter })
-		_, fromServer := w.(interface{ EnableFullDuplex() error })
-		o.strict = fromServer && !wrapped
-	}
+	o.strict = routedOverHTTP2 && isServerWriter(w) // middleware may compress the body, and remove the header later
 	return o
 }
 

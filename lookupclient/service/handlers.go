@@ -27,10 +27,13 @@ func (s *Service) newMux(routes []route, trust *peertls.Trust) *http.ServeMux {
 // application returns the user's handler around the routes of Handle.
 func (s *Service) application(trust *peertls.Trust) http.Handler {
 	mux := s.newMux(s.routes, trust)
-	if s.Handler == nil {
-		return mux
+	switch {
+	case s.Handler != nil:
+		return httproute.Outermost(s.Handler(mux))
+	case s.OnArrival != nil:
+		return httproute.Outermost(mux) // it tells the router that the writer's wrappers run only once
 	}
-	return s.Handler(mux)
+	return mux
 }
 
 // keepServerWriter lets the routers interrupt a stalled client, even if middleware wraps the writer without Unwrap.
@@ -46,19 +49,17 @@ func keepServerWriter(next http.Handler) http.Handler {
 
 // splitHandlers are the handlers of a service that has PeerListen.
 type splitHandlers struct {
-	application    http.Handler
-	peerRoutes     *http.ServeMux
-	trust          *peertls.Trust
-	userRemoteAddr bool
+	application http.Handler
+	peerRoutes  *http.ServeMux
+	trust       *peertls.Trust
 }
 
 func (s *Service) newSplitHandlers(trust *peertls.Trust) *splitHandlers {
 	// The application also serves users, who have no certificate. servePeer checks the peers that call it.
 	return &splitHandlers{
-		application:    s.application(nil),
-		peerRoutes:     s.newMux(s.peerRoutes, trust),
-		trust:          trust,
-		userRemoteAddr: s.UserRemoteAddr,
+		application: s.application(nil),
+		peerRoutes:  s.newMux(s.peerRoutes, trust),
+		trust:       trust,
 	}
 }
 
@@ -75,8 +76,6 @@ func (h *splitHandlers) public(onArrival func(http.Handler) http.Handler) http.H
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		delete(req.Header, headerRoute) // no peer uses this port, so it can only be forged
-		req = routing.WithArrival(req)
-		defer removeUploads(req)
 		next.ServeHTTP(w, req)
 	})
 }
@@ -115,9 +114,9 @@ func (h *splitHandlers) servePeer(w http.ResponseWriter, req *http.Request) {
 	if !h.trust.Admit(w, req, kind) {
 		return
 	}
-	if h.userRemoteAddr && to.Client != "" && to.Client != routing.ClientUnknown {
+	if to.Client != "" { // it needs no signature, because no user can reach this port
 		req = req.WithContext(req.Context()) // a copy: the server owns the original
-		req.RemoteAddr = to.Client
+		req.RemoteAddr = to.RemoteAddr(req.RemoteAddr)
 		defer removeUploads(req)
 	}
 	// A forwarded request still has its user's credentials, and the handler may need what the

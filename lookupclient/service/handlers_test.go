@@ -16,7 +16,7 @@ func TestUploadsLeaveNoFiles(t *testing.T) {
 		return len(files)
 	}
 	var during int
-	h := &splitHandlers{peerRoutes: http.NewServeMux(), userRemoteAddr: true}
+	h := &splitHandlers{peerRoutes: http.NewServeMux()}
 	h.application = http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) {
 		if err := req.ParseMultipartForm(0); err != nil {
 			t.Error(err)
@@ -24,7 +24,7 @@ func TestUploadsLeaveNoFiles(t *testing.T) {
 		during = countFiles()
 	})
 	const form = "--b\r\nContent-Disposition: form-data; name=f; filename=f\r\n\r\ncontent\r\n--b--\r\n"
-	for port, serve := range map[string]http.HandlerFunc{"public": h.public(nil).ServeHTTP, "peer": h.servePeer} {
+	for port, serve := range map[string]http.HandlerFunc{"public": keepServerWriter(h.public(nil)).ServeHTTP, "peer": h.servePeer} {
 		req := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(form))
 		req.Header.Set("Content-Type", "multipart/form-data; boundary=b")
 		req.Header.Set(headerRoute, "cart/1;epoch=1;client=192.0.2.1:1")

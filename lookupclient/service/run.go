@@ -111,7 +111,7 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 
 // newRouter returns a router without a member, whose transport suits the other processes' ports.
 func (s *Service) newRouter(client *lookupclient.Client, trust *peertls.Trust) httproute.Router {
-	router := httproute.Router{Client: client, Scheme: "https", OwnerHints: s.OwnerHints, LabelsGzip: s.LabelsGzip}
+	router := httproute.Router{Client: client, Scheme: "https", OwnerHints: s.OwnerHints}
 	switch {
 	case trust != nil:
 		router.Transport = trust.Transport()

@@ -45,9 +45,6 @@ func (s *Service) validate() error {
 	if s.OnArrival != nil && s.PeerListen == "" {
 		invalid("OnArrival needs PeerListen")
 	}
-	if s.UserRemoteAddr && s.PeerListen == "" {
-		invalid("UserRemoteAddr needs PeerListen")
-	}
 	if s.ShutdownDelay < lookupclient.Never || s.ShutdownDelay > shutdownDelayMax {
 		invalid("invalid ShutdownDelay %v: must be Never, or between 0 and %v", s.ShutdownDelay, shutdownDelayMax)
 	}

@@ -50,9 +50,6 @@ var exceptions = []exception{
 	{"consumes or decodes the body", func(x exchange, p path) bool {
 		return inMiddleware(x, p, "echo") && x.content == gzipText
 	}, nil},
-	{"then removes `Accept-Encoding`", func(x exchange, p path) bool {
-		return inMiddleware(x, p, "echo")
-	}, []string{"request header Accept-Encoding"}},
 	{"A parsed form is encoded again", func(x exchange, p path) bool {
 		return inMiddleware(x, p, "csrf") && (x.content == encodedForm || x.content == multipartForm)
 	}, []string{"request header Content-Length"}},
@@ -67,13 +64,6 @@ var exceptions = []exception{
 		"response header X-Content-Type-Options", "response header X-Xss-Protection", "response header Pragma",
 		"response header Cache-Control", "response header Expires", "response header X-Accel-Expires",
 	}},
-	{"may do the compression", func(x exchange, p path) bool {
-		compresses := inMiddleware(x, p, "chi") || inMiddleware(x, p, "echo")
-		return compresses && x.header.Get("Accept-Encoding") != ""
-	}, []string{"response header Content-Encoding", "response header Content-Length", "response header Vary"}},
-	{"may guess a missing `Content-Type`", func(x exchange, p path) bool {
-		return inMiddleware(x, p, "echo") && x.responseHeader.Get("Content-Type") == "" // Gzip guesses one
-	}, []string{"response header Content-Type"}},
 	{"serves only HTTP/1.1", func(x exchange, p path) bool { return p.agent && x.http2 }, nil},
 	{"rejects ambiguous paths", func(x exchange, p path) bool { return p.agent && strings.Contains(x.key, "%2F") }, nil},
 	{"It sets `Berth-Identity`", func(_ exchange, p path) bool { return p.agent }, []string{

@@ -153,7 +153,7 @@ func (s *service) join(client *lookupclient.Client, role string) *member {
 	check(s.t, err)
 	s.t.Cleanup(joined.Close)
 	m.router = s.newRouter(client, joined)
-	handler := virtualHosts(func(site site) http.Handler {
+	hosts := virtualHosts(func(site site) http.Handler {
 		identify := httproute.PathValue(s.kind(site.serial), "key")
 		app := http.HandlerFunc(routedApplication)
 		if site.inside {
@@ -161,6 +161,7 @@ func (s *service) join(client *lookupclient.Client, role string) *member {
 		}
 		return inServeMux(m.router.Handler(identify, httproute.Wrap(site.mount(app))))
 	})
+	handler := httproute.Outermost(hosts)
 	serve(s.t, l, handler, s.timeout)
 	serve(s.t, peers, handler, s.timeout)
 	return m

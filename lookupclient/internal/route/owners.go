@@ -40,6 +40,7 @@ type Owners struct {
 	Cluster Cluster
 	Waits   Waits
 	Conns   Conns
+	Keys    Keyring
 	// Number stands for this process in owner hints. It is random, so it reveals no address. It is
 	// positive and has 31 bits, because HAProxy stores 32 and takes zero for none.
 	Number string
@@ -47,7 +48,7 @@ type Owners struct {
 
 // NewOwners returns the state for a client of c.
 func NewOwners(c Cluster) *Owners {
-	return &Owners{c, Waits{cluster: c}, Conns{cluster: c}, strconv.Itoa(1 + rand.N(math.MaxInt32))}
+	return &Owners{Cluster: c, Waits: Waits{cluster: c}, Conns: Conns{cluster: c}, Number: strconv.Itoa(1 + rand.N(math.MaxInt32))}
 }
 
 // OwnersOf returns the Owners of a *lookupclient.Client. That package sets it.

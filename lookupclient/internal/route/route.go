@@ -28,8 +28,8 @@ const HopsMax = 16
 const attemptBytesMax = 64
 
 // Route is the routing header of a request. Its text is
-// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;wait=MS;hint;attempt=ID;mark". It is one header
-// because each one adds measurably to a call over loopback.
+// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;wait=MS;hint;report;sig=MAC;attempt=ID;mark".
+// It is one header because each one adds measurably to a call over loopback.
 type Route struct {
 	Identity placement.Identity
 	Epoch    placement.Epoch
@@ -43,19 +43,23 @@ type Route struct {
 	Wait time.Duration
 	// WantsHint indicates that the sender wants the owner's number; see [Owners].
 	WantsHint bool
+	// WantsReport indicates that the sender wants to know what the handler has written.
+	WantsReport bool
 }
 
 const markParameter = ";mark"
 
 // Buffer is the memory of one header, which an attempt embeds to save an allocation.
-type Buffer [128]byte
+type Buffer [160]byte
 
 // Outgoing is what all attempts of a request have in their headers.
 type Outgoing struct {
-	Hops      int
-	Client    string    // empty unless it is a user's request
-	Deadline  time.Time // when the sender stops waiting for an owner; may be zero
-	WantsHint bool
+	Hops        int
+	Client      string    // empty unless it is a user's request
+	Deadline    time.Time // when the sender stops waiting for an owner; may be zero
+	WantsHint   bool
+	WantsReport bool
+	Key         *Key // signs the header, unless it is nil
 }
 
 // Encode returns the header for a new attempt, and the attempt's ID. It asks for a mark. The results
@@ -73,6 +77,12 @@ func (buf *Buffer) Encode(ctx context.Context, id placement.Identity, epoch plac
 	b = appendWait(b, o.Deadline)
 	if o.WantsHint {
 		b = append(b, ";hint"...)
+	}
+	if o.WantsReport {
+		b = append(b, ";report"...)
+	}
+	if o.Key != nil {
+		b = o.Key.appendSignature(append(b, signatureParameter...), b)
 	}
 	b = append(b, ";attempt="...)
 	start := len(b)
@@ -108,6 +118,8 @@ func Parse(values []string) (r Route, err error) {
 			r.Wait = parseWait(value)
 		case name == "hint":
 			r.WantsHint = true
+		case name == "report":
+			r.WantsReport = true
 		case name == "mark":
 			r.Mark = true
 		case name == "attempt" && len(value) <= attemptBytesMax:

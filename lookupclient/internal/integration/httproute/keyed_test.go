@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/lookupclient/httproute"
 )
 
-func TestKeyedWrite_RunsAtMostTwice(t *testing.T) {
+func TestKeyedWrite_IsNotResent(t *testing.T) {
 	t.Parallel()
 	s := newService(t, lookupclient.Kind{}, func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
 		if r.Method == http.MethodPost {
@@ -38,8 +38,8 @@ func TestKeyedWrite_RunsAtMostTwice(t *testing.T) {
 		req, _ := http.NewRequest(http.MethodPost, "/carts/1", nil)
 		req.Header.Set("X-Idempotency-Key", "1")
 		_, err := read(router.Do(cart("1"), req))
-		if !errors.Is(err, httproute.ErrOutcomeUnknown) || s.handled.Load() != 2 {
-			t.Errorf("%s: got %v after %d handlers, want ErrOutcomeUnknown after 2", name, err, s.handled.Load())
+		if !errors.Is(err, httproute.ErrOutcomeUnknown) || s.handled.Load() != 1 {
+			t.Errorf("%s: got %v after %d handlers, want ErrOutcomeUnknown after 1", name, err, s.handled.Load())
 		}
 	}
 }
