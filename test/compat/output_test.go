@@ -40,14 +40,27 @@ func checkOutput(t *testing.T, release, tree *version) {
 		return // there is nothing to compare with
 	}
 	for i := 1; i < len(pairs); i++ {
-		if online[i] != nil { // else the run has failed
-			expect(t, "output", "output of "+name(i), online[0], online[i], 500)
+		if online[i] == nil { // the run has failed
+			continue
 		}
+		want, got := online[0], online[i]
+		if pairs[i][0] == release { // so that listing its breaks hides none of the tree's client
+			want, got = ofOldClient(want), ofOldClient(got)
+		}
+		expect(t, "output", "output of "+name(i), want, got, 500)
 	}
 	if offline[1] != nil {
 		expect(t, "output", "metrics", metrics[0], metrics[1], 60)
 		expect(t, "output", "output of commands without a cluster", offline[0], offline[1], 300)
 	}
+}
+
+func ofOldClient(f facts) facts {
+	marked := facts{}
+	for fact := range f {
+		marked.add("old client: %s", fact)
+	}
+	return marked
 }
 
 func observeCluster(c *cluster, client, servers *version) (out, metrics facts) {
