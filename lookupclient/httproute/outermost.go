@@ -31,7 +31,9 @@ func Outermost(app http.Handler) http.Handler {
 		}
 		b := &boundary{server: w, header: w.Header().Clone(), client: req.Context(), uri: req.RequestURI}
 		b.remoteAddr, b.acceptEncoding = userAddress(req, req.Header[headerRoute]), req.Header["Accept-Encoding"]
-		inner := req.WithContext(context.WithValue(req.Context(), boundaryKey{}, b))
+		ctx, end := route.WithServerWriter(req.Context(), w) // so that a stop can end a stalled download
+		defer end()
+		inner := req.WithContext(context.WithValue(ctx, boundaryKey{}, b))
 		inner.RemoteAddr = b.remoteAddr
 		defer func() {
 			req.MultipartForm, req.Pattern = inner.MultipartForm, inner.Pattern // outer code removes the files, and may log the pattern

@@ -21,6 +21,9 @@ type serverWriterKey struct{}
 // WithServerWriter returns a context with which the functions below reach w. Call end before the server's
 // handler returns: behind [http.TimeoutHandler], a router continues, and must then not touch w.
 func WithServerWriter(ctx context.Context, w http.ResponseWriter) (_ context.Context, end func()) {
+	if ctx.Value(serverWriterKey{}) != nil { // that writer is closer to the server
+		return ctx, func() {}
+	}
 	s := &serverWriter{Context: ctx, w: w}
 	return s, func() {
 		s.mu.Lock()
