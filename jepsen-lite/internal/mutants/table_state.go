@@ -23,17 +23,20 @@ func stateMutants() []Mutant {
 		{
 			Name: "pinned-by-strategy", About: "the strategy chooses the owner of an identity that a member places on itself",
 			Package: "jepsen-lite/internal/sim", Test: "TestPinning", Gap: "only seeds above those of the mutants pin identities",
-			patches: []patch{{"fsm/placements.go", "return m.placePinned(&c), nil", "return m.place(&c, h), nil"}},
+			Checkers: wrongResult,
+			patches:  []patch{{"fsm/placements.go", "return m.placePinned(&c), nil", "return m.place(&c, h), nil"}},
 		},
 		{
 			Name: "pinned-goes-elsewhere", About: "a pinned identity whose activation fails goes to the next candidate",
 			Package: "fsm", Test: "TestPin_NoOtherCandidate", Gap: "a member that has just placed an identity rarely fails to activate it",
-			patches: []patch{{"fsm/placements.go", "if e.Reason == placement.ReasonPinned {", "if false {"}},
+			Checkers: wrongResult,
+			patches:  []patch{{"fsm/placements.go", "if e.Reason == placement.ReasonPinned {", "if false {"}},
 		},
 		{
 			Name: "anyone-pins", About: "a caller places an identity on another caller's member",
 			Package: "fsm", Test: "TestPin_OnlyOwnCaller", Gap: "the simulated clients have no certificates",
-			patches: []patch{{"fsm/pin.go", "if !placement.MayUse(m.caller.name, member.Caller) {", "if false {"}},
+			Checkers: wrongResult,
+			patches:  []patch{{"fsm/pin.go", "if !placement.MayUse(m.caller.name, member.Caller) {", "if false {"}},
 		},
 		{
 			Name:     "any-epoch-removed",
