@@ -165,21 +165,33 @@ func TestSinglePort_TrustsOnlySignedHeaders(t *testing.T) {
 	})
 }
 
-// http.TimeoutHandler does not limit how slowly a client reads, so the forwarder's must not either.
+// http.TimeoutHandler does not limit how long a response takes to send, so the forwarder's must not either.
+//
+// Here the owner is slow. With a slow client, the proxy would wait for a mutex, which stops virtual time.
 func TestTimeoutHandler_SparesARelayedResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const size = 8 << 20
 		f := newSinglePortFleet(t, func(s *service.Service) {
 			s.Handle("/files/{key}", "page", func(w http.ResponseWriter, _ *http.Request, _ *lookupclient.Activation) {
-				_, _ = w.Write(make([]byte, size))
+				_, _ = io.WriteString(w, "start, ")
+				_ = http.NewResponseController(w).Flush()
+				time.Sleep(3 * time.Second)
+				_, _ = io.WriteString(w, "end")
 			})
-			s.Handler = func(routes *http.ServeMux) http.Handler { return http.TimeoutHandler(routes, time.Second, "") }
+			s.Handler = func(routes *http.ServeMux) http.Handler {
+				limited := http.TimeoutHandler(routes, time.Second, "")
+				return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+					if req.Header.Get("Berth-Route") == "" {
+						limited.ServeHTTP(w, req)
+					} else {
+						routes.ServeHTTP(w, req)
+					}
+				})
+			}
 		})
 		resp := must(f.users.Get("http://w2:80/files/1"))
 		defer resp.Body.Close()
-		time.Sleep(3 * time.Second)
-		if n, err := io.Copy(io.Discard, resp.Body); n != size || err != nil {
-			t.Errorf("got %d bytes and %v, want %d", n, err, size)
+		if body, err := io.ReadAll(resp.Body); string(body) != "start, end" || err != nil {
+			t.Errorf("got %q and %v, want the whole body", body, err)
 		}
 	})
 }
