@@ -103,7 +103,8 @@ func CheckHealth(s *service.Service, db *sql.DB, url string) error {
 		return err
 	}
 	defer checks.Close()
-	s.HealthCheck = sqlstate.HealthCheck(db, checks, sqlstate.Options{})
+	check := sqlstate.HealthCheck(db, checks, sqlstate.Options{})
+	s.HealthCheck = check
 	return s.Run(ctx)
 }
 
