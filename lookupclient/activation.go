@@ -120,6 +120,7 @@ func (a *Activation) Check() error {
 		return nil
 	}
 	if err := a.scope.Cause(); err != nil {
+		a.warnIfDroppedByDefault()
 		return err
 	}
 	if !a.owner.Load() {
@@ -150,7 +151,15 @@ func (a *Activation) requestStop(cause error) {
 
 // Stopping returns a channel that is closed when the activation begins to stop, for any reason. A
 // handler of [Member.Do] that would otherwise run for long should return then.
+//
+// Work that waits for this channel may outlast its request, so the default of [Kind.IdleTimeout] no
+// longer stops the activation.
 func (a *Activation) Stopping() <-chan struct{} {
+	a.markLivesInMemory()
+	return a.stopping()
+}
+
+func (a *Activation) stopping() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.closed.Load() != nil {

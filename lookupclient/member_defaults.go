@@ -72,7 +72,7 @@ func (a *Activation) addSockets(delta int32) {
 	a.gate.sockets += delta
 }
 
-// warnIfDroppedByDefault logs a call of Activation.Do that comes after the default IdleTimeout. The member
+// warnIfDroppedByDefault logs a call of Activation.Do or Check that comes after the default IdleTimeout. The member
 // cannot see a timer before it fires, and a timer has no caller to report its error to.
 func (a *Activation) warnIfDroppedByDefault() {
 	if cause := a.stopCause(); a.kind.hasDefaultIdleTimeout && errors.Is(cause, ErrIdle) {

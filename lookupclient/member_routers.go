@@ -13,6 +13,7 @@ import (
 func init() {
 	routing.HostOf = func(member any) routing.Host { return routerHost{member.(*Member)} }
 	routing.ContextOf = func(a routing.Activation) context.Context { return a.(*Activation).scope.Context() }
+	routing.StoppingOf = func(a routing.Activation) <-chan struct{} { return a.(*Activation).stopping() }
 	routing.AddSockets = func(a routing.Activation, delta int32) { a.(*Activation).addSockets(delta) }
 }
 
@@ -85,5 +86,5 @@ func (h routerHost) Stopping(ctx context.Context, id placement.Identity, epoch p
 	if err != nil {
 		return nil, err
 	}
-	return a.Stopping(), nil
+	return a.stopping(), nil
 }

@@ -65,7 +65,7 @@ func holdForTunnel(host route.Host, a *lookupclient.Activation, t *httpproxy.Tun
 
 func (c *upgradedConn) isStopping() bool {
 	select {
-	case <-c.activation.Stopping():
+	case <-route.StoppingOf(c.activation):
 		return true
 	default:
 		return c.isCut.Load() || c.activation.LeaseLeft() <= 0

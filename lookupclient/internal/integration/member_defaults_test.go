@@ -89,6 +89,11 @@ func TestDefaults_IdleTimeout(t *testing.T) {
 		context.AfterFunc(a.Context(), func() {})
 		return nil
 	}
+	awaitStop := func(_ context.Context, a *lookupclient.Activation) error {
+		stopping := a.Stopping()
+		go func() { <-stopping }()
+		return nil
+	}
 	explicit := func(k *lookupclient.Kind) { k.IdleTimeout = defaultIdleTimeout }
 	cases := map[string]defaultsCase{
 		"stored":         {handler: noWork, isEnded: true},
@@ -101,6 +106,7 @@ func TestDefaults_IdleTimeout(t *testing.T) {
 		"keep-written":   {state: keepsWritten, handler: noWork},
 		"value":          {handler: setValue},
 		"timer":          {handler: startTimer},
+		"stopping":       {handler: awaitStop},
 		"explicit-value": {change: explicit, handler: inSequence(setValue, startTimer), isEnded: true},
 	}
 	log := runDefaultsCases(t, cases, defaultIdleTimeout+5*time.Second, func(name string, a *lookupclient.Activation, handlerErr error) {
@@ -111,6 +117,19 @@ func TestDefaults_IdleTimeout(t *testing.T) {
 	})
 	if got := strings.Count(log, "lookupclient.Never"); got != 2 {
 		t.Errorf("got the log %q, want the remedy for both kinds whose work the default has dropped", log)
+	}
+}
+
+// A timer may call Check, and end without an error of its own.
+func TestDefaults_CheckAfterIdleTimeoutIsLogged(t *testing.T) {
+	cases := map[string]defaultsCase{"stored": {handler: noWork}}
+	log := runDefaultsCases(t, cases, defaultIdleTimeout+5*time.Second, func(_ string, a *lookupclient.Activation, _ error) {
+		if err := a.Check(); !errors.Is(err, lookupclient.ErrIdle) {
+			t.Errorf("got %v, want ErrIdle", err)
+		}
+	})
+	if !strings.Contains(log, "lookupclient.Never") {
+		t.Errorf("got the log %q, want the remedy", log)
 	}
 }
 

@@ -40,6 +40,8 @@ var (
 	HostOf func(member any) Host
 	// ContextOf is Activation.Context for berth's own packages. It leaves the default IdleTimeout on.
 	ContextOf func(a Activation) context.Context
+	// StoppingOf is the same for Activation.Stopping.
+	StoppingOf func(a Activation) <-chan struct{}
 	// AddSockets counts an activation's upgraded connections, which the default IdleTimeout must not close.
 	AddSockets func(a Activation, delta int32)
 )

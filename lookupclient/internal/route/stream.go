@@ -15,7 +15,6 @@ var ErrStreamEnded = errors.New("the stream has ended, because its activation is
 
 // Activation is the part of lookupclient.Activation that limits a stream's lifetime.
 type Activation interface {
-	Stopping() <-chan struct{}
 	LeaseLeft() time.Duration
 }
 
@@ -29,7 +28,7 @@ func AwaitStreamEnd(a Activation, done <-chan struct{}, extend func() bool) bool
 	select {
 	case <-done:
 		return false
-	case <-a.Stopping():
+	case <-StoppingOf(a):
 	case <-canceled:
 	}
 	if extend != nil {
