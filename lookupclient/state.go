@@ -56,7 +56,8 @@ type State[T any] struct {
 	WriteTimeout time.Duration
 	// KeepWritten keeps and returns a value as the change has left it, with what package sqlstate does
 	// not store, such as unexported fields. The next owner still loads it without those. By default,
-	// each write resets them, and the member logs that once for each kind.
+	// each write resets them, and the member logs that once for each kind. Without Prepare, a value
+	// that has a function in one of its own fields is always kept.
 	KeepWritten bool
 
 	keepers []func(id placement.Identity, from, to *T) // see KeepOnDelete

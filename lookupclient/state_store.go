@@ -40,7 +40,8 @@ type anyState interface {
 
 // wrapperRemedy is for a program that expects functions in a State of package sqlstate.
 const wrapperRemedy = "a State of sqlstate has a Store, and no Claim or Write: " +
-	"replace a wrapper of Claim with State.Prepare, and one of Write with a Store that embeds State.Store"
+	"replace a wrapper of Claim that only completes the value with State.Prepare, " +
+	"and any other wrapper, such as one that changes the context, with a Store that embeds State.Store"
 
 func (s *State[T]) validate() error {
 	switch {
@@ -98,7 +99,8 @@ func (funcStore[T]) Check(context.Context) error { return nil }
 
 // valueToKeep returns the value after a write or a preview of written, which the store holds as stored.
 func (s *State[T]) valueToKeep(a *Activation, written, stored T) T {
-	if s.KeepWritten {
+	// No store can return a function, and without Prepare nothing would set it again.
+	if s.KeepWritten || (s.Prepare == nil && roundtrip.HoldsFunction(written)) {
 		stored = written
 	}
 	if s.Prepare != nil {

@@ -37,7 +37,8 @@ func (tallyStore) Write(_ context.Context, _ placement.Identity, _ placement.Epo
 
 // A program that wraps the functions of a State with a Store is told what to do instead.
 func TestState_WrappedFunctions(t *testing.T) {
-	const remedy = "replace a wrapper of Claim with State.Prepare"
+	const remedy = "replace a wrapper of Claim that only completes the value with State.Prepare, " +
+		"and any other wrapper, such as one that changes the context, with a Store"
 	opened := lookupclient.State[tally]{Store: tallyStore{}}
 	claim := func(ctx context.Context, id placement.Identity, epoch placement.Epoch) (tally, error) {
 		return opened.Claim(ctx, id, epoch)
@@ -85,6 +86,48 @@ func TestState_KeepWritten(t *testing.T) {
 		if got != (tally{3, want.unstored}) || strings.Count(log, "State.KeepWritten") != want.warnings {
 			t.Errorf("KeepWritten %v: got %+v and the log %q, want %+v", keep, got, log, want)
 		}
+	}
+}
+
+type hooked struct {
+	Stored int
+	hook   func()
+	other  any
+}
+
+// hookedStore stores only the exported field. No test calls its other methods.
+type hookedStore struct{ lookupclient.Store[hooked] }
+
+func (hookedStore) ID() string { return "" }
+
+func (hookedStore) Claim(context.Context, placement.Identity, placement.Epoch) (hooked, error) {
+	return hooked{}, nil
+}
+
+func (hookedStore) Write(_ context.Context, _ placement.Identity, _ placement.Epoch, v hooked) (hooked, error) {
+	return hooked{Stored: v.Stored}, nil
+}
+
+func TestState_ValueWithFunction(t *testing.T) {
+	for name, tt := range map[string]struct {
+		written  hooked
+		prepare  func(placement.Identity, *hooked)
+		wantKept bool
+	}{
+		"in a field":      {written: hooked{hook: func() {}, other: 1}, wantKept: true},
+		"in an interface": {written: hooked{other: func() {}}, wantKept: true},
+		"none":            {written: hooked{other: 1}},
+		"with Prepare":    {written: hooked{hook: func() {}, other: 1}, prepare: func(placement.Identity, *hooked) {}},
+	} {
+		s := &lookupclient.State[hooked]{Store: hookedStore{}, Prepare: tt.prepare}
+		hostLogged(t, s.Kind(lookupclient.Kind{}), func(h *cartHost) {
+			h.inTurn(func(ctx context.Context, a *lookupclient.Activation) {
+				got, err := s.Update(ctx, a, func(v *hooked) error { *v = tt.written; return nil })
+				if isKept := got.other != nil; err != nil || isKept != tt.wantKept {
+					h.t.Errorf("%s: kept as written: %v (%v), want %v", name, isKept, err, tt.wantKept)
+				}
+			})
+		})
 	}
 }
 

@@ -67,6 +67,10 @@ func plainnessOf(t reflect.Type) plainness {
 // IsPlainData reports whether a T has no place for a cache, so that decoding it again would refresh nothing.
 func IsPlainData[T any]() bool { return plainnessOf(reflect.TypeFor[T]()).isPlainExceptZones }
 
+// HoldsFunction reports whether v has a function that is not behind a pointer, a slice or a map.
+// Such a value does not equal its own copy. Nor does one with a NaN, which JSON cannot store either.
+func HoldsFunction[T any](v T) bool { return !IsPlainData[T]() && !reflect.DeepEqual(&v, new(v)) }
+
 // hasOnlyData reports whether JSON stores all of a type, and runs none of the application's code for
 // it. It does not examine the types in skip.
 func hasOnlyData(t reflect.Type, skip map[reflect.Type]bool) bool {
