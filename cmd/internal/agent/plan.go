@@ -58,7 +58,7 @@ func (c *Config) StopPlan() StopPlan {
 
 	// Keys that are saved one by one need the time that a longer --leave-timeout adds.
 	if !p.SavesOnExit {
-		p.Serve = min(p.Serve, p.Step, p.End/3)
+		p.Serve = min(p.Serve, p.hookDelay())
 	}
 	return p
 }
@@ -85,7 +85,10 @@ func (p StopPlan) lastTurn() time.Duration {
 	return p.End - rest + min(requestMargin, rest/2)
 }
 
-// releaseLimit returns how long all deactivate hooks get, from the stop of the keys: 30s. It exceeds a
+// hookDelay returns the point until which running requests may postpone the time for the hooks: 10s.
+func (p StopPlan) hookDelay() time.Duration { return min(p.Step, p.End/3, p.Save) }
+
+// releaseLimit returns how long all deactivate hooks get, after the running requests: 30s. It exceeds a
 // short End, so that a hook that had to wait for a request or for its turn still gets a whole step.
 func (p StopPlan) releaseLimit() time.Duration {
 	wait := max(p.Save, min(lastSaveTime, p.End/2)+requestMargin)

@@ -104,9 +104,14 @@ func (r *run) leave() (runState, error) {
 		r.wait(keyStopTime, r.hasLeft.Load)
 	}
 	keysStopped := func() bool { return allHeld() || r.allPostponed() || r.hasLeft.Load() || r.hooks.stuck.Load() }
-	inTime := r.wait(max(r.until(r.plan.Save), keyStopTime), keysStopped)
+	saveIsDue := time.Now().Add(max(r.until(r.plan.Save), keyStopTime))
+	// A key's hook waits for its running requests, so the time for the hooks counts from their end.
+	wasRunning := func(q *service.Request) bool { return !q.Begin.After(begin) }
+	r.wait(r.until(r.plan.hookDelay()), func() bool { return keysStopped() || !r.service.Requests.Any(wasRunning) })
+	hooksEnd := time.Now().Add(r.plan.releaseLimit())
+	inTime := r.wait(time.Until(saveIsDue), keysStopped)
 	if !inTime && !r.plan.SavesOnExit {
-		r.awaitLateKeys(begin.Add(r.plan.releaseLimit()), keysStopped)
+		r.awaitLateKeys(hooksEnd, keysStopped)
 		r.awaitRelease(0, keysStopped)
 	}
 	if r.hooks.stuck.Load() {

@@ -5,6 +5,7 @@ package agent
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -331,6 +332,28 @@ func TestStop_StopTimeoutIsReservedForSave(t *testing.T) {
 			l.wantCount(save, 1)
 		})
 	}
+}
+
+// The keys stop at once, but no hook can begin for 4.9s. The hooks then need 18s.
+func TestStop_RunningRequestTakesNoTimeFromHooks(t *testing.T) {
+	runLab(t, func(l *lab) {
+		const keyCount = 6
+		a := l.newAgent("a1")
+		stopFlags{stop: 5 * time.Second, leave: 20 * time.Second, hooks: "/berth"}.apply(&a.config)
+		a.config.MaxHooks = 1
+		a.handle = func(ctx context.Context, what, _ string) int {
+			ctxtime.Wait(ctx, map[string]time.Duration{"GET": 5 * time.Second, "deactivate": 3 * time.Second}[what])
+			return http.StatusOK
+		}
+		a.start().placeKeys(keyCount)
+		for key := range keyCount {
+			go l.request("GET", fmt.Sprint("http://a1:8080/docs/", key))
+		}
+		time.Sleep(100 * time.Millisecond)
+		a.stop()
+		l.wantCount("a1 deactivate", keyCount)
+		l.wantCount("a1 SIGKILL", 0)
+	})
 }
 
 func TestStop_LeaveTimeoutLimitsForwarding(t *testing.T) {
