@@ -30,7 +30,7 @@ type Proxy struct {
 	// Fail responds if there is no response to pass on. It is required.
 	Fail func(http.ResponseWriter, *http.Request, error)
 	// SameMiddleware indicates that the other server runs the middleware that is around the proxy.
-	// Its response headers then replace those of the same name, instead of being added.
+	// Its response headers then replace those of the same name, instead of being added. Vary is the union.
 	SameMiddleware bool
 	// HasResponded, if not nil, is set by a Transport that responds to the client itself, and then
 	// returns an error or panics. The proxy no longer touches the client's writer.

@@ -20,7 +20,7 @@ import (
 // Such middleware runs on the forwarder and on the owner. With Outermost, the owner's middleware sees the
 // user's RemoteAddr, and the client gets the response as that middleware has left it. The forwarder's
 // middleware gets a copy for its logs, and what it makes of the copy is discarded. Headers that it has set
-// before the hop stay, unless the owner sends the same name.
+// before the hop stay, unless the owner sends the same name. Vary has the fields of both.
 //
 // The middleware must pass on the request's context, or one that is derived from it.
 func Outermost(app http.Handler) http.Handler {

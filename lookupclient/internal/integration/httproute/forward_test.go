@@ -44,6 +44,27 @@ func TestForward_MiddlewareHeaders(t *testing.T) {
 	}
 }
 
+func TestForward_VaryIsTheUnion(t *testing.T) {
+	t.Parallel()
+	s := newService(t, lookupclient.Kind{}, echo)
+	_, owner, other := s.place(t, "1")
+	for process, vary := range map[*http.ServeMux]string{owner.mux: "Cookie, origin", other.mux: "Origin, Accept-Encoding"} {
+		router := other.router
+		if process == owner.mux {
+			router = owner.router
+		}
+		routed := router.Handler(httproute.PathValue("cart", "key"), echo)
+		process.HandleFunc("/vary/{key}", func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Vary", vary)
+			routed.ServeHTTP(w, r)
+		})
+	}
+	got := postTo(t, other.server, "/vary/1", nil).header["Vary"]
+	if want := []string{"Accept-Encoding", "Cookie, origin"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestForward_UsesServerLog(t *testing.T) {
 	t.Parallel()
 	s := newService(t, lookupclient.Kind{}, func(w http.ResponseWriter, _ *http.Request, _ *lookupclient.Activation) {
