@@ -13,7 +13,7 @@ func CloseAfterResponse(w http.ResponseWriter) {
 	w.Header().Set("Connection", "close")
 	// Closing a connection with unread data resets it, and the client may lose the response. After a
 	// body has exceeded a limit, net/http half-closes the connection first, and waits.
-	_, _ = io.ReadAll(http.MaxBytesReader(innermost(w), io.NopCloser(strings.NewReader("x")), 0))
+	_, _ = io.ReadAll(http.MaxBytesReader(Innermost(w), io.NopCloser(strings.NewReader("x")), 0))
 }
 
 // Flush flushes w. The writers of some frameworks panic if they cannot flush, which would end the
@@ -27,8 +27,8 @@ func Flush(w http.ResponseWriter) (err error) {
 	return http.NewResponseController(w).Flush()
 }
 
-// innermost returns the writer inside all wrappers that have an Unwrap method.
-func innermost(w http.ResponseWriter) http.ResponseWriter {
+// Innermost returns the writer inside all wrappers that have an Unwrap method.
+func Innermost(w http.ResponseWriter) http.ResponseWriter {
 	for {
 		wrapper, ok := w.(interface{ Unwrap() http.ResponseWriter })
 		if !ok {

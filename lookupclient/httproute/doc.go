@@ -29,8 +29,7 @@
 //
 // Any other HTTP body is transferred during the turn. If requests wait for that turn, the client
 // must transfer 128 KiB in each half of QueueTimeout, which is 5s by default. Otherwise the
-// handler's read or write fails with os.ErrDeadlineExceeded. Like a stop, this needs Unwrap on any
-// wrapper of the ResponseWriter.
+// handler's read or write fails with os.ErrDeadlineExceeded.
 //
 // A handler that reads after a flush, or a transfer that keeps this pace, holds the turn for as
 // long as it lasts.

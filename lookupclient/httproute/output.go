@@ -22,8 +22,10 @@ type output struct {
 	// send them, and the forwarder's client would take the truncated body for complete.
 	strict bool
 
-	length  int64 // the limit that Content-Length had set at the first write
-	written int64 // by the handler
+	length  int64  // the limit that Content-Length had set at the first write
+	written int64  // by the handler
+	passed  int64  // to the server
+	buffer  []byte // for a write aside
 
 	holding bool
 	rest    []byte
@@ -61,7 +63,7 @@ func (o *output) Write(p []byte) (int, error) {
 	var n int
 	if before < passedBytesMax {
 		var err error
-		if n, err = o.w.Write(p[:passedBytesMax-before]); err != nil {
+		if n, err = o.write(p[:passedBytesMax-before]); err != nil {
 			return n, err
 		}
 	}
@@ -74,7 +76,7 @@ func (o *output) writeDirectly(p []byte) (int, error) {
 	if o.exchange.splitsWrite(len(p)) && int64(len(p)) <= declaredLength(o.w.Header()) {
 		return o.pass(p)
 	}
-	return o.w.Write(p)
+	return o.write(p)
 }
 
 // noLimit is a length that no body reaches.
@@ -97,7 +99,7 @@ func (o *output) writeExcess(p []byte) (int, error) {
 	if o.strict {
 		return 0, http.ErrContentLength
 	}
-	n, err := o.w.Write(p)
+	n, err := o.write(p)
 	o.pace.record(n)
 	return n, err
 }
@@ -121,7 +123,7 @@ func (o *output) hold(p []byte) (int, error) {
 func (o *output) pass(p []byte) (written int, _ error) {
 	for {
 		part := p[written:min(len(p), written+paceBytes)]
-		if n, err := o.w.Write(part); err != nil {
+		if n, err := o.write(part); err != nil {
 			return written + n, err
 		}
 		o.pace.record(len(part))

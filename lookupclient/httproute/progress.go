@@ -27,6 +27,9 @@ func (x *exchange) copyToClient(source io.Reader) (int64, error) {
 	if !x.needsProgress {
 		return io.Copy(x.w, source)
 	}
+	if x.writesAside {
+		return io.Copy(&x.response, progressReader{source, x})
+	}
 	limited, ok := source.(*io.LimitedReader)
 	if !ok {
 		limited = &io.LimitedReader{R: source, N: noLimit}

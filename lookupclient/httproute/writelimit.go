@@ -19,18 +19,12 @@ var errResponseCut = fmt.Errorf("the response was cut, because its activation ca
 // refuseLateWrite returns an error once the deadline has passed. That also ends a download behind
 // middleware that hides the server's writer. The caller holds mu.
 func (x *exchange) refuseLateWrite() error {
-	if x.writeDeadline.IsZero() || time.Now().Before(x.writeDeadline) {
+	isInTime := x.writeDeadline.IsZero() || time.Now().Before(x.writeDeadline)
+	if isInTime && !x.isTruncated.Load() {
 		return nil
 	}
-	x.isTruncated = true
+	x.isTruncated.Store(true)
 	return errResponseCut
-}
-
-// wasTruncated reports whether a write was refused. The response must then not end as if it were complete.
-func (x *exchange) wasTruncated() bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.isTruncated
 }
 
 // limitWrite makes the server fail a write that blocks at the deadline, which it sets if there is
@@ -40,14 +34,10 @@ func (x *exchange) limitWrite() {
 		x.writeDeadline = time.Now().Add(writeGrace)
 	}
 	route.SetWriteDeadline(x.in.Context(), x.w, x.writeDeadline)
-	if x.deadlineTimer == nil {
-		x.deadlineTimer = time.AfterFunc(2*writeGrace, x.repeatDeadline)
-	} else {
-		x.deadlineTimer.Reset(2 * writeGrace)
-	}
+	x.deadlineTimer.Reset(2 * writeGrace)
 }
 
-// repeatDeadline ends a write that has outlasted its deadline. That has two causes:
+// repeatDeadline ends a call that has outlasted its deadline. It abandons one that runs aside. Others have two causes:
 //
 //   - net/http closes the connection within a failed write, and crypto/tls then sets a new deadline of 5s
 //     for its last alert.
@@ -56,6 +46,10 @@ func (x *exchange) limitWrite() {
 func (x *exchange) repeatDeadline() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if x.abandon != nil && x.reading+x.writing > 0 && !x.detached {
+		x.isTruncated.Store(true) // first, so that the handler no longer reaches the writer
+		x.abandon()
+	}
 	if x.writing == 0 || x.detached {
 		return
 	}

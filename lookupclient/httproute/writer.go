@@ -13,10 +13,19 @@ type responseWriter struct{ exchange *exchange }
 
 // Unwrap is for [http.ResponseController].
 func (w *responseWriter) Unwrap() http.ResponseWriter { return w.exchange.w }
-func (w *responseWriter) Header() http.Header         { return w.exchange.w.Header() }
+
+func (w *responseWriter) Header() http.Header {
+	if w.exchange.isTruncated.Load() {
+		return http.Header{} // an abandoned call may be using the real one
+	}
+	return w.exchange.w.Header()
+}
 
 func (w *responseWriter) WriteHeader(status int) {
 	x := w.exchange
+	if x.isTruncated.Load() {
+		return
+	}
 	if status >= http.StatusOK || status == http.StatusSwitchingProtocols {
 		x.setStatus(status)
 	}
@@ -32,7 +41,7 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 }
 
 func (w *responseWriter) WriteString(s string) (int, error) {
-	if !w.exchange.response.isDirect() || w.exchange.splitsWrite(len(s)) {
+	if !w.exchange.response.isDirect() || w.exchange.writesAside || w.exchange.splitsWrite(len(s)) {
 		return w.Write([]byte(s))
 	}
 	if err := w.exchange.beginWrite(); err != nil {
@@ -80,9 +89,9 @@ func (w flusher) Flush() { _ = w.FlushError() }
 
 func (w flusher) FlushError() error {
 	x := w.exchange
-	if isSubscription(x.in, x.w.Header()) {
+	if isSubscription(x.in, x.writer.Header()) {
 		x.beginStream()
-	} else if isEventStream(x.w.Header()) {
+	} else if isEventStream(x.writer.Header()) {
 		x.mu.Lock()
 		x.events = true
 		x.mu.Unlock()
@@ -93,6 +102,10 @@ func (w flusher) FlushError() error {
 	defer x.endWrite()
 	x.flushed.Store(true)
 	if err := x.response.send(); err != nil {
+		return err
+	}
+	if x.writesAside {
+		_, err := x.callAside(func() (int, error) { return 0, http.NewResponseController(x.w).Flush() })
 		return err
 	}
 	return http.NewResponseController(x.w).Flush()
@@ -114,6 +127,9 @@ type hijacker struct{ exchange *exchange }
 
 func (w hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	x := w.exchange
+	if x.isTruncated.Load() {
+		return nil, nil, errResponseCut
+	}
 	if gin, ok := x.w.(interface{ WriteHeaderNow() }); ok && x.status == http.StatusSwitchingProtocols {
 		gin.WriteHeaderNow() // gin defers the status, and a library cannot find this method behind w
 	}

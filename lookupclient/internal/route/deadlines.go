@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/berth/berth/internal/httpproxy"
 )
 
 // serverWriter is a context that has the server's own writer, which middleware may hide from a router.
@@ -21,7 +23,7 @@ type serverWriterKey struct{}
 // WithServerWriter returns a context with which the functions below reach w. Call end before the server's
 // handler returns: behind [http.TimeoutHandler], a router continues, and must then not touch w.
 func WithServerWriter(ctx context.Context, w http.ResponseWriter) (_ context.Context, end func()) {
-	if ctx.Value(serverWriterKey{}) != nil { // that writer is closer to the server
+	if ctx.Value(serverWriterKey{}) != nil || !HasDeadlines(ctx, w) { // w is not the closest to the server
 		return ctx, func() {}
 	}
 	s := &serverWriter{Context: ctx, w: w}
@@ -38,6 +40,12 @@ func (s *serverWriter) Value(key any) any {
 		return s
 	}
 	return s.Context.Value(key)
+}
+
+// HasDeadlines reports whether the functions below have an effect.
+func HasDeadlines(ctx context.Context, w http.ResponseWriter) bool {
+	_, ok := httpproxy.Innermost(w).(interface{ SetWriteDeadline(time.Time) error })
+	return ok || ctx.Value(serverWriterKey{}) != nil
 }
 
 // SetReadDeadline sets the deadline through w, or else through the server's writer, if ctx has that.

@@ -21,6 +21,9 @@ func RememberConns(server *http.Server) {
 	}
 }
 
+// HasConn reports whether [CloseConn] has an effect.
+func HasConn(ctx context.Context) bool { return ctx.Value(serverConnKey{}) != nil }
+
 // CloseConn closes the connection of a request, if ctx has that.
 func CloseConn(ctx context.Context) {
 	conn, ok := ctx.Value(serverConnKey{}).(net.Conn)

@@ -193,7 +193,7 @@ func TestHandlerTimeout_WaitingRequestsKeepTheirTimeouts(t *testing.T) {
 
 // serveInMemory starts a member with one active cart, which serves all requests of the client. It
 // completes the router and the server.
-func serveInMemory(t *testing.T, router *httproute.Router, server *http.Server, kind lookupclient.Kind, serve http.Handler) *http.Client {
+func serveInMemory(t *testing.T, router *httproute.Router, server *http.Server, kind lookupclient.Kind, serve http.Handler, around ...middleware) *http.Client {
 	cluster := lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})
 	member := cluster.Join(lookupclient.MemberConfig{Name: "m", Address: "m:80", Kinds: map[string]lookupclient.Kind{"cart": kind}})
 	if _, err := cluster.Client().Resolve(t.Context(), cart("1")); err != nil {
@@ -204,6 +204,9 @@ func serveInMemory(t *testing.T, router *httproute.Router, server *http.Server, 
 	router.Client, router.Member, router.Transport = cluster.Client(), member, transport
 	identify := func(*http.Request) placement.Identity { return cart("1") }
 	server.Handler = router.Handler(identify, httproute.Wrap(serve))
+	for _, wrap := range around {
+		server.Handler = wrap(server.Handler)
+	}
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(func() { _ = server.Close() })
 	return &http.Client{Transport: transport}
