@@ -74,11 +74,11 @@ type rollouts struct {
 	rate  float64
 }
 
-// newRollouts starts the services. If rate is zero, the last release sets it.
+// newRollouts starts the services. If rate is zero, the defaults set it, because they need more CPU time.
 func newRollouts(b *testing.B, s *site, rate float64) *rollouts {
-	released := newRolloutLoop(b, s, rolloutReleased, rate)
-	defaults := newRolloutLoop(b, s, rolloutDefaults, released.rate)
-	return &rollouts{[]*openLoop{released, defaults}, released.rate}
+	defaults := newRolloutLoop(b, s, rolloutDefaults, rate)
+	released := newRolloutLoop(b, s, rolloutReleased, defaults.rate)
+	return &rollouts{[]*openLoop{released, defaults}, defaults.rate}
 }
 
 // nextPair measures a rollout of each service.
