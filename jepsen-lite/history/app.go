@@ -5,9 +5,8 @@ import (
 	"fmt"
 )
 
-// AppFormat is the version of the histories of berth fault app, and the newest that this package
-// reads. It adds the events in this file. Other runs keep [Format], so that the releases without
-// that command can still check them.
+// AppFormat is the version of the histories of berth fault app. It adds the events in this file, and
+// those histories need nothing newer.
 const AppFormat = 12
 
 // Request is an HTTP request to the user's service. It ends with its event.

@@ -6,8 +6,8 @@ import (
 )
 
 // Format is the version of the file format for tests of a cluster. This package also reads all
-// earlier versions, and [AppFormat].
-const Format = 11
+// earlier versions, including [AppFormat].
+const Format = 13
 
 // Event is one line of a history. Exactly one field besides At is set.
 type Event struct {

@@ -53,6 +53,7 @@ func everything() []Event {
 		{At: 19, Watch: &Watch{
 			Stream: 1, What: WatchEvent, Server: "s1", Generation: 1, Index: 17, Position: 2, Kind: "cart", Prefix: "1", Type: "settled",
 			Identity: "cart/1", Lock: "l", Member: "m1", Incarnation: 3, Epoch: 4096, Session: 4, Request: "01H0000000000000000000000R",
+			Pinned: true,
 		}},
 		{At: 20, Server: &Server{Name: "s1", Role: "leader", Term: 2, Leader: "s1", Applied: 17, Barrier: 11, LeaseUntil: 99}},
 		{At: 21, Digest: &Digest{Server: "s1", Index: 17, Digest: "aa", Recomputed: true, Final: true}},
@@ -89,7 +90,7 @@ func decode(r io.Reader) (events []Event, torn bool, err error) {
 
 // The encoding of the newest format must never differ from the golden file.
 func TestAppend_Golden(t *testing.T) {
-	const golden = "testdata/history-11.jsonl"
+	const golden = "testdata/history-13.jsonl"
 	got := encode(t, everything())
 	if *update {
 		if err := os.WriteFile(golden, got, 0o644); err != nil {
@@ -111,7 +112,7 @@ func TestAppend_Golden(t *testing.T) {
 
 // Every older format stays readable.
 func TestRead_OldFormats(t *testing.T) {
-	for format := 1; format < Format; format++ {
+	for format := 1; format < AppFormat; format++ { // that one has its own events and test
 		b, err := os.ReadFile(fmt.Sprintf("testdata/history-%d.jsonl", format))
 		if err != nil {
 			t.Fatal(err)
@@ -148,6 +149,9 @@ func TestRead_OldFormats(t *testing.T) {
 			}
 			if a := want[i].OK; a != nil {
 				a.Changed = a.Changed && format >= 8
+			}
+			if w := want[i].Watch; w != nil {
+				w.Pinned = false
 			}
 			if w := want[i].Watch; w != nil && format < 7 {
 				w.Request = ""

@@ -112,7 +112,7 @@ type Watch struct {
 	// Request is the ID of the request that caused the event, if any. It distinguishes two events
 	// for the same block that two requests caused in one log entry.
 	Request string `json:"request,omitempty"`
-	// Pinned indicates that the member has placed the identity on itself.
+	// Pinned indicates that the member has placed the identity on itself. Since format 13.
 	Pinned bool `json:"pinned,omitempty"`
 }
 

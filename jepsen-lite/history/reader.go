@@ -62,7 +62,7 @@ func parse(line []byte, e *Event, first bool) error {
 		if err := json.Unmarshal(line, &peek); err != nil || peek.Run == nil {
 			return ErrNotAHistory
 		}
-		if peek.Run.Format > AppFormat {
+		if peek.Run.Format > Format {
 			return fmt.Errorf("%w: %d", ErrNewerFormat, peek.Run.Format)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 // Run is the first event of a history. It describes the run.
 type Run struct {
-	// Format is the version of the file format, at most [AppFormat].
+	// Format is the version of the file format, at most [Format].
 	Format int `json:"format"`
 	// Scenario is the scenario's name. Workload and Faults list its parts.
 	Scenario string   `json:"scenario"`
