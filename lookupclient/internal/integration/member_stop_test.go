@@ -160,7 +160,7 @@ func TestKind_BadLimits(t *testing.T) {
 	}
 	defer c.Close()
 	for field, kinds := range map[string][]lookupclient.Kind{
-		"IdleTimeout":   {{IdleTimeout: -1}, {IdleTimeout: 30}, {IdleTimeout: math.MaxInt64}},
+		"IdleTimeout":   {{IdleTimeout: -time.Second}, {IdleTimeout: 30}, {IdleTimeout: math.MaxInt64}},
 		"StopTimeout":   {{StopTimeout: -time.Second}, {StopTimeout: 2 * time.Hour}},
 		"QueueTimeout":  {{QueueTimeout: -time.Second}},
 		"MaxResident":   {{MaxResident: -1}, {MaxResident: math.MaxInt}},
