@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient"
 )
@@ -50,11 +51,14 @@ func startDeployment(t *testing.T) *deployment {
 	reaper.Cmd.Env = append(reaper.Cmd.Env, variables...)
 	reaper.Start()
 	for i := range 3 {
-		p := &process{listen: d.Address(), peerListen: d.Address()}
+		port, err := freeport.Take(1)
+		d.Must(err)
+		port.Close() // a reservation would conflict with a listener on all addresses
+		p := &process{listen: fmt.Sprint("127.0.0.1:", port.First), peerListen: d.Address()}
 		p.Admin = d.Address()
 		p.Process = d.Command(fmt.Sprint("w", i+1), d.Path("wallet"))
 		p.Cmd.Env = append(p.Cmd.Env, variables...)
-		wildcard := strings.TrimPrefix(p.listen, "127.0.0.1") // on loopback, a service has no ShutdownDelay
+		wildcard := fmt.Sprint(":", port.First) // on loopback, a service has no ShutdownDelay
 		p.Cmd.Env = append(p.Cmd.Env, "LISTEN="+wildcard, "PEER_LISTEN="+p.peerListen, "ADMIN_LISTEN="+p.Admin)
 		p.Start()
 		d.processes = append(d.processes, p)
