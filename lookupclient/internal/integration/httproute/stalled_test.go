@@ -74,8 +74,10 @@ func (c *stallingConn) Read(p []byte) (int, error) {
 
 // stalledTransfers are handlers that wait for such a client. They go on to use the writer and their buffer.
 var stalledTransfers = map[string]func(w http.ResponseWriter, req *http.Request, buffer []byte){
-	"Write":       func(w http.ResponseWriter, _ *http.Request, buffer []byte) { _, _ = w.Write(buffer) },
-	"WriteString": func(w http.ResponseWriter, _ *http.Request, buffer []byte) { _, _ = io.WriteString(w, string(buffer)) },
+	"Write": func(w http.ResponseWriter, _ *http.Request, buffer []byte) { _, _ = w.Write(buffer) },
+	"WriteString": func(w http.ResponseWriter, _ *http.Request, buffer []byte) {
+		_, _ = io.WriteString(w, strings.Repeat("x", len(buffer)))
+	},
 	"ServeContent": func(w http.ResponseWriter, req *http.Request, buffer []byte) {
 		http.ServeContent(w, req, "a.zip", time.Time{}, bytes.NewReader(buffer))
 	},
