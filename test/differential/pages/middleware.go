@@ -40,9 +40,9 @@ func withMiddleware(routes http.Handler) http.Handler {
 		"token":        setTokenLate(routes),
 		"envelope":     wrapInEnvelope(routes),
 		"footer":       appendFooter(routes),
-	//lint:ignore SA1019 Many applications have it, and it must get the same address on both processes.
-		"addresses":    showAddress(middleware.RealIP(routes)),
-		"combined":     combineParts(routes),
+		//lint:ignore SA1019 Many applications have it, and it must get the same address on both processes.
+		"addresses": showAddress(middleware.RealIP(routes)),
+		"combined":  combineParts(routes),
 	} {
 		mux.Handle("/"+name+"/", h)
 	}
