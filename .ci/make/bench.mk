@@ -42,12 +42,12 @@ peers: build ## Benchmarks: benchmark berth, its last release (or the commit EAR
 	$(GO) -C test/peers build -o $(CURDIR)/bin/peers .
 	bin/peers -built $(CURDIR)/bin -earlier $(CURDIR)/bin/earlier/berth $(ARGS)
 
-bench-fleet: build ## Benchmarks: measure failovers, restarts and outages with 500 members, TLS and caches: about ten minutes, Linux, two CPUs; ARGS passes flags
+bench-fleet: build ## Benchmarks: measure failovers, restarts and outages with 250 members, TLS and caches: about ten minutes, Linux, two CPUs; ARGS passes flags
 	$(GO) build -o bin/peers-fleet test/peers/fleet/main.go
 	$(SCRIPTS)/build-earlier bin/earlier $(EARLIER)
 	$(GO) -C "$$($(SCRIPTS)/earlier-source $(EARLIER))" build -buildvcs=false -o $(CURDIR)/bin/earlier/peers-fleet $(CURDIR)/test/peers/fleet/main.go
 	$(GO) -C test/peers build -o $(CURDIR)/bin/peers .
-	bin/peers -built $(CURDIR)/bin -earlier $(CURDIR)/bin/earlier/berth -fleet 500 -tls $(ARGS)
+	bin/peers -built $(CURDIR)/bin -earlier $(CURDIR)/bin/earlier/berth -fleet 250 -tls $(ARGS)
 
 bench-incidents: build ## Benchmarks: measure an application's requests during deployments, crashes and outages: about six minutes, 6 GiB, Linux
 	$(GO) -C test/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
