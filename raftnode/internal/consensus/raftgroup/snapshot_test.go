@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -115,4 +116,29 @@ func TestSnapshot_ReplacedIfCorrupt(t *testing.T) {
 			}, grouptest.WithConfig(func(c *raftgroup.Config) { c.TrailingLogs = 1 }))
 		})
 	}
+}
+
+// A graceful stop spares the next start a long replay, and takes no snapshot for a short one.
+func TestSnapshot_TakenAtClose(t *testing.T) {
+	grouptest.Run(t, 1, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		join := grouptest.Encode(t, grouptest.Join("m"))
+		for _, tt := range []struct {
+			commands, snapshots int
+		}{{1000, 0}, {70_000, 1}, {1000, 1}} {
+			for range tt.commands / 1000 {
+				if _, err := l.Group.ProposeAll(t.Context(), slices.Repeat([][]byte{join}, 1000)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			index := l.Group.View().Index
+			l.Close()
+			files, err := filepath.Glob(filepath.Join(l.Dir, "snapshots", "*", "state.bin"))
+			if err != nil || len(files) != tt.snapshots {
+				t.Fatalf("after %d commands: got the snapshots %v, %v; want %d", tt.commands, files, err, tt.snapshots)
+			}
+			l.Start()
+			c.Await(c.Leader(nil), index)
+		}
+	})
 }

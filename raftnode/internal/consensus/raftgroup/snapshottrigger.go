@@ -21,6 +21,8 @@ const (
 	// snapshotTurn is the length of a server's turn if the state has at most snapshotBytesDefault.
 	// A snapshot starts in the first half, so it ends within the turn if it writes 16 MiB a second.
 	snapshotTurn = 8 * time.Second
+	// finalSnapshotTimeout is how long a snapshot may delay a shutdown.
+	finalSnapshotTimeout = 3 * time.Second
 )
 
 // snapshotPolicy decides when a server takes a snapshot.
@@ -101,11 +103,38 @@ func (g *Group) snapshotWhenDue(ctx context.Context) {
 	}
 }
 
+// replayOutweighsSnapshot reports whether a restart is quicker with a further snapshot than with the
+// replay of some commands. A command costs about four times as much as the saving of a placement, and
+// a few of them take no time that matters.
+func replayOutweighsSnapshot(commands, placements uint64) bool {
+	return commands >= max(snapshotEntriesDefault, placements/4)
+}
+
+// takeFinalSnapshot spares the next start a long replay. If it stops waiting, the shutdown aborts the
+// snapshot, and the log still has everything.
+func (g *Group) takeFinalSnapshot(ctx context.Context) {
+	settled, pending := g.View().Count()
+	commands := g.machine.applied.Load() - g.snapshotCommands.Load()
+	if !replayOutweighsSnapshot(commands, uint64(settled+pending)) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, finalSnapshotTimeout)
+	defer cancel()
+	g.tasks.Go(func() {
+		defer cancel()
+		_ = g.TakeSnapshot() // it logs the error
+	})
+	<-ctx.Done()
+}
+
 // TakeSnapshot writes a snapshot to disk, compacts the log, and waits for both. It is not an error
 // if there is nothing new, or if the leader has installed a newer snapshot in the meantime.
 func (g *Group) TakeSnapshot() error {
-	applied := g.raft.AppliedIndex()
+	applied, commands := g.raft.AppliedIndex(), g.machine.applied.Load()
 	err := g.raft.Snapshot().Error()
+	if err == nil {
+		g.snapshotCommands.Store(commands)
+	}
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && g.config.Stores.Snapshots.Newest().Load() < applied {
 		g.config.Logger.Warn("snapshot failed; the log grows until a retry succeeds", "error", err)
 		return fmt.Errorf("take snapshot: %w", err)
