@@ -14,7 +14,7 @@ import (
 	"github.com/berth/berth/lookupclient/internal/pipeline"
 )
 
-// The first attempt of a lookup, a placement or a lock operation goes on a pipeline if one is open.
+// The first attempt of a lookup, placement, removal or lock operation goes on a pipeline if one is open.
 // If it succeeds quickly, or finds no placement, that is all. Otherwise the retry loop adopts it as its
 // first attempt, with hedging and health probes. Retries and hedges are unary calls.
 

@@ -100,26 +100,39 @@ func (m *metrics) observeUnary(ctx context.Context, req any, info *grpc.UnarySer
 	m.node.monitor.ObserveCaller(ctx, info.FullMethod, items)
 	begin := time.Now()
 	resp, err := handler(ctx, req)
-	m.observe(info.FullMethod, resp, err, time.Since(begin), 1)
+	m.observeDuration(info.FullMethod, err, time.Since(begin), 1)
+	// An explanation is for an operator. The console requests one every few seconds, also in an
+	// outage, and those failures must not cause a warning about the applications' requests.
+	if lookup, ok := req.(*apiv1.LookupRequest); !ok || !lookup.Explain {
+		m.observeResult(info.FullMethod, resp, err, 1)
+	}
 	return resp, err
 }
 
 // observeCalls records n pipelined calls.
 func (m *metrics) observeCalls(method string, err error, took time.Duration, n int) {
-	m.observe(method, nil, err, took, n)
-}
-
-// observe records n calls with the same result. resp may be nil, except for a batch.
-func (m *metrics) observe(method string, resp any, err error, took time.Duration, n int) {
 	if n == 0 {
 		return
 	}
-	reason := "OK"
-	var r apiv1.Reason
+	m.observeDuration(method, err, took, n)
+	m.observeResult(method, nil, err, n)
+}
+
+// observeResult counts n requests of applications. resp may be nil, except for a batch.
+func (m *metrics) observeResult(method string, resp any, err error, n int) {
+	var reason apiv1.Reason
 	var metadata map[string]string
 	if err != nil {
-		r, metadata, _ = apiv1.ReasonOf(err)
-		if r != "" {
+		reason, metadata, _ = apiv1.ReasonOf(err)
+	}
+	m.node.monitor.Observe(method, resp, reason, metadata, n)
+}
+
+// observeDuration records n calls with the same result and duration.
+func (m *metrics) observeDuration(method string, err error, took time.Duration, n int) {
+	reason := "OK"
+	if err != nil {
+		if r, _, _ := apiv1.ReasonOf(err); r != "" {
 			reason = string(r)
 		} else {
 			reason = status.Code(err).String()
@@ -128,7 +141,6 @@ func (m *metrics) observe(method string, resp any, err error, took time.Duration
 			m.shed.Add(float64(n))
 		}
 	}
-	m.node.monitor.Observe(method, resp, r, metadata, n)
 	histogram := m.calls.WithLabelValues(method, reason)
 	for range n {
 		histogram.Observe(took.Seconds())

@@ -23,6 +23,8 @@ func Fits(request any) bool {
 	case *apiv1.PlaceRequest:
 		return retryFits(r.GetRetry()) && identityFits(r.Kind, r.Key) &&
 			(r.Near == nil || (textFits(r.Near.Member) && textFits(r.Near.Label) && textFits(r.Near.Value)))
+	case *apiv1.RemoveRequest:
+		return retryFits(r.GetRetry()) && identityFits(r.Kind, r.Key)
 	case *apiv1.AcquireLockRequest:
 		return retryFits(r.GetRetry()) && r.Session != 0 && textFits(r.Name) && r.Ttl == nil && r.Holder == ""
 	case *apiv1.ReleaseLockRequest:
@@ -63,6 +65,7 @@ func Ordinary(id uint64, request any, timeout time.Duration, untraced bool) *api
 	c := &apiv1.Call{Id: id, TimeoutMicros: micros(timeout), Untraced: untraced}
 	c.Lookup, _ = request.(*apiv1.LookupRequest)
 	c.Place, _ = request.(*apiv1.PlaceRequest)
+	c.Remove, _ = request.(*apiv1.RemoveRequest)
 	c.AcquireLock, _ = request.(*apiv1.AcquireLockRequest)
 	c.ReleaseLock, _ = request.(*apiv1.ReleaseLockRequest)
 	return c
@@ -113,6 +116,8 @@ func NewBuilder(id uint64, request any, untraced bool, n int) Builder {
 		if r.Near != nil {
 			common.Place.Near = &apiv1.Near{Member: r.Near.Member, Label: r.Near.Label, Value: r.Near.Value}
 		}
+	case *apiv1.RemoveRequest:
+		common.Remove = &apiv1.RemoveRequest{Retry: b.retry, Epoch: r.Epoch, Wait: cloneDuration(r.Wait)}
 	case *apiv1.AcquireLockRequest:
 		common.AcquireLock = &apiv1.AcquireLockRequest{
 			Retry: b.retry, Mode: r.Mode, Permits: r.Permits, Wait: cloneDuration(r.Wait), Stay: r.Stay, Delay: cloneDuration(r.Delay),
@@ -165,6 +170,9 @@ func (b *Builder) Matches(request any) bool {
 		c := b.Message.Common.Place
 		return c != nil && c.LookupFirst == r.LookupFirst && c.CreatedEpoch == r.CreatedEpoch && c.Keep == r.Keep &&
 			c.On == r.On && sameNear(c.Near, r.Near)
+	case *apiv1.RemoveRequest:
+		c := b.Message.Common.Remove
+		return c != nil && c.Epoch == r.Epoch && sameDuration(c.Wait, r.Wait)
 	case *apiv1.AcquireLockRequest:
 		c := b.Message.Common.AcquireLock
 		return c != nil && c.Mode == r.Mode && c.Permits == r.Permits && c.Stay == r.Stay &&
@@ -185,6 +193,9 @@ func (b *Builder) Add(request any, timeout time.Duration) (nameBytes int) {
 	case *apiv1.LookupRequest:
 		m.Names = append(append(append(m.Names, r.Kind...), '/'), r.Key...)
 	case *apiv1.PlaceRequest:
+		m.Names = append(append(append(m.Names, r.Kind...), '/'), r.Key...)
+		b.identify(r.Retry)
+	case *apiv1.RemoveRequest:
 		m.Names = append(append(append(m.Names, r.Kind...), '/'), r.Key...)
 		b.identify(r.Retry)
 	case *apiv1.AcquireLockRequest:

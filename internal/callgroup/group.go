@@ -40,6 +40,8 @@ func Request(c *apiv1.Call) (method string, request any) {
 		return apiv1.Placements_Lookup_FullMethodName, c.Lookup
 	case c.GetPlace() != nil:
 		return apiv1.Placements_Place_FullMethodName, c.Place
+	case c.GetRemove() != nil:
+		return apiv1.Placements_Remove_FullMethodName, c.Remove
 	case c.GetAcquireLock() != nil:
 		return apiv1.Locks_AcquireLock_FullMethodName, c.AcquireLock
 	case c.GetReleaseLock() != nil:
@@ -135,13 +137,15 @@ func (g *Group) ID(position int) uint64 { return g.Common.Id + uint64(position) 
 
 func (g *Group) name(position int) string { return g.names[g.starts[position]:g.starts[position+1]] }
 
-// Identity returns the identity of the call at a position. It is zero unless the call is a Lookup or
-// a Place.
+// Identity returns the identity of the call at a position. It is zero unless the call is a Lookup, a
+// Place or a Remove.
 func (g *Group) Identity(position int) (id placement.Identity) {
 	switch r := g.request.(type) {
 	case *apiv1.LookupRequest:
 		id.Kind, id.Key = r.Kind, r.Key
 	case *apiv1.PlaceRequest:
+		id.Kind, id.Key = r.Kind, r.Key
+	case *apiv1.RemoveRequest:
 		id.Kind, id.Key = r.Kind, r.Key
 	default:
 		return id
@@ -175,6 +179,9 @@ func (g *Group) Call(position int) *apiv1.Call {
 			Kind: id.Kind, Key: id.Key, Retry: g.retry(r.Retry, position),
 			Near: r.Near, LookupFirst: r.LookupFirst, CreatedEpoch: r.CreatedEpoch, Keep: r.Keep, On: r.On,
 		}
+	case *apiv1.RemoveRequest:
+		id := g.Identity(position)
+		c.Remove = &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Retry: g.retry(r.Retry, position), Epoch: r.Epoch, Wait: r.Wait}
 	case *apiv1.AcquireLockRequest:
 		c.AcquireLock = &apiv1.AcquireLockRequest{
 			Name: g.name(position), Session: g.lists.Sessions[position], Retry: g.retry(r.Retry, position),

@@ -18,6 +18,7 @@ func plainRequests() []proto.Message {
 	return []proto.Message{
 		&apiv1.LookupRequest{Kind: "cart", Key: "a/é"},
 		&apiv1.PlaceRequest{Kind: "cart", Key: "1", Retry: &apiv1.Retry{}, Near: &apiv1.Near{}},
+		&apiv1.RemoveRequest{Kind: "cart", Key: "1", Retry: &apiv1.Retry{}, Wait: &durationpb.Duration{}},
 		&apiv1.AcquireLockRequest{Name: "l", Session: 1, Retry: &apiv1.Retry{}, Wait: &durationpb.Duration{}},
 		&apiv1.ReleaseLockRequest{Name: "l", Session: 1, Retry: &apiv1.Retry{}},
 	}
@@ -93,8 +94,8 @@ func TestRoundTrip_EveryField(t *testing.T) {
 			t.Errorf("%v twice: got %d groups, want 1", plain, groups)
 		}
 	}
-	if groups := roundTrip(t, plainRequests()...); groups != 4 {
-		t.Errorf("four methods: got %d groups, want 4", groups)
+	if groups := roundTrip(t, plainRequests()...); groups != 5 {
+		t.Errorf("five methods: got %d groups, want 5", groups)
 	}
 }
 
@@ -150,6 +151,7 @@ func TestFits_RejectsWhatBreaksAGroup(t *testing.T) {
 		&apiv1.AcquireLockRequest{Name: "l", Retry: &apiv1.Retry{}},
 		&apiv1.ReleaseLockRequest{Name: "l", Session: 1, Cancels: "x", Retry: &apiv1.Retry{}},
 		&apiv1.RemoveRequest{},
+		&apiv1.MoveRequest{Retry: &apiv1.Retry{}},
 	} {
 		if Fits(r) {
 			t.Errorf("%T %.80q fits, want it not to", r, r)

@@ -15452,11 +15452,13 @@ type Call struct {
 	// The time until the caller's deadline. Zero means that there is none.
 	TimeoutMicros uint64 `protobuf:"varint,2,opt,name=timeout_micros,json=timeoutMicros,proto3" json:"timeout_micros,omitempty"`
 	// The client has decided not to trace this call, so the server does not sample it either.
-	Untraced      bool                `protobuf:"varint,3,opt,name=untraced,proto3" json:"untraced,omitempty"`
-	Lookup        *LookupRequest      `protobuf:"bytes,4,opt,name=lookup,proto3" json:"lookup,omitempty"`
-	Place         *PlaceRequest       `protobuf:"bytes,5,opt,name=place,proto3" json:"place,omitempty"`
-	AcquireLock   *AcquireLockRequest `protobuf:"bytes,6,opt,name=acquire_lock,json=acquireLock,proto3" json:"acquire_lock,omitempty"`
-	ReleaseLock   *ReleaseLockRequest `protobuf:"bytes,7,opt,name=release_lock,json=releaseLock,proto3" json:"release_lock,omitempty"`
+	Untraced    bool                `protobuf:"varint,3,opt,name=untraced,proto3" json:"untraced,omitempty"`
+	Lookup      *LookupRequest      `protobuf:"bytes,4,opt,name=lookup,proto3" json:"lookup,omitempty"`
+	Place       *PlaceRequest       `protobuf:"bytes,5,opt,name=place,proto3" json:"place,omitempty"`
+	AcquireLock *AcquireLockRequest `protobuf:"bytes,6,opt,name=acquire_lock,json=acquireLock,proto3" json:"acquire_lock,omitempty"`
+	ReleaseLock *ReleaseLockRequest `protobuf:"bytes,7,opt,name=release_lock,json=releaseLock,proto3" json:"release_lock,omitempty"`
+	// Servers of 0.13.0 decline it.
+	Remove        *RemoveRequest `protobuf:"bytes,8,opt,name=remove,proto3" json:"remove,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -15536,6 +15538,13 @@ func (x *Call) GetAcquireLock() *AcquireLockRequest {
 func (x *Call) GetReleaseLock() *ReleaseLockRequest {
 	if x != nil {
 		return x.ReleaseLock
+	}
+	return nil
+}
+
+func (x *Call) GetRemove() *RemoveRequest {
+	if x != nil {
+		return x.Remove
 	}
 	return nil
 }
@@ -15797,6 +15806,7 @@ type CallResult struct {
 	Place         *PlaceResponse       `protobuf:"bytes,6,opt,name=place,proto3" json:"place,omitempty"`
 	AcquireLock   *AcquireLockResponse `protobuf:"bytes,7,opt,name=acquire_lock,json=acquireLock,proto3" json:"acquire_lock,omitempty"`
 	ReleaseLock   *ReleaseLockResponse `protobuf:"bytes,8,opt,name=release_lock,json=releaseLock,proto3" json:"release_lock,omitempty"`
+	Remove        *RemoveResponse      `protobuf:"bytes,9,opt,name=remove,proto3" json:"remove,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -15883,6 +15893,13 @@ func (x *CallResult) GetAcquireLock() *AcquireLockResponse {
 func (x *CallResult) GetReleaseLock() *ReleaseLockResponse {
 	if x != nil {
 		return x.ReleaseLock
+	}
+	return nil
+}
+
+func (x *CallResult) GetRemove() *RemoveResponse {
+	if x != nil {
+		return x.Remove
 	}
 	return nil
 }
@@ -18333,7 +18350,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0ftimeouts_micros\x18\x04 \x03(\x04R\x0etimeoutsMicros\x12\x1a\n" +
 	"\bsessions\x18\x05 \x03(\x04R\bsessions\x12\x16\n" +
 	"\x06tokens\x18\x06 \x03(\x04R\x06tokens\x12\x18\n" +
-	"\acancels\x18\a \x01(\fR\acancels\"\xba\x02\n" +
+	"\acancels\x18\a \x01(\fR\acancels\"\xeb\x02\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0etimeout_micros\x18\x02 \x01(\x04R\rtimeoutMicros\x12\x1a\n" +
@@ -18341,7 +18358,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06lookup\x18\x04 \x01(\v2\x17.berth.v1.LookupRequestR\x06lookup\x12,\n" +
 	"\x05place\x18\x05 \x01(\v2\x16.berth.v1.PlaceRequestR\x05place\x12?\n" +
 	"\facquire_lock\x18\x06 \x01(\v2\x1c.berth.v1.AcquireLockRequestR\vacquireLock\x12?\n" +
-	"\frelease_lock\x18\a \x01(\v2\x1c.berth.v1.ReleaseLockRequestR\vreleaseLock\"\x8c\x02\n" +
+	"\frelease_lock\x18\a \x01(\v2\x1c.berth.v1.ReleaseLockRequestR\vreleaseLock\x12/\n" +
+	"\x06remove\x18\b \x01(\v2\x17.berth.v1.RemoveRequestR\x06remove\"\x8c\x02\n" +
 	"\vResultBatch\x12.\n" +
 	"\aresults\x18\x01 \x03(\v2\x14.berth.v1.CallResultR\aresults\x12\"\n" +
 	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\x122\n" +
@@ -18360,7 +18378,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x10template_indexes\x18\x03 \x03(\rR\x0ftemplateIndexes\x12\x18\n" +
 	"\acreated\x18\x04 \x03(\bR\acreated\x121\n" +
 	"\ttemplates\x18\x05 \x03(\v2\x13.berth.v1.PlacementR\ttemplates\x12\x18\n" +
-	"\aindexes\x18\x06 \x03(\x04R\aindexes\"\xd8\x02\n" +
+	"\aindexes\x18\x06 \x03(\x04R\aindexes\"\x8a\x03\n" +
 	"\n" +
 	"CallResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
@@ -18370,7 +18388,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06lookup\x18\x05 \x01(\v2\x18.berth.v1.LookupResponseR\x06lookup\x12-\n" +
 	"\x05place\x18\x06 \x01(\v2\x17.berth.v1.PlaceResponseR\x05place\x12@\n" +
 	"\facquire_lock\x18\a \x01(\v2\x1d.berth.v1.AcquireLockResponseR\vacquireLock\x12@\n" +
-	"\frelease_lock\x18\b \x01(\v2\x1d.berth.v1.ReleaseLockResponseR\vreleaseLock2\xa2\n" +
+	"\frelease_lock\x18\b \x01(\v2\x1d.berth.v1.ReleaseLockResponseR\vreleaseLock\x120\n" +
+	"\x06remove\x18\t \x01(\v2\x18.berth.v1.RemoveResponseR\x06remove2\xa2\n" +
 	"\n" +
 	"\n" +
 	"Placements\x12c\n" +
@@ -19007,118 +19026,120 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	30,  // 319: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
 	97,  // 320: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
 	101, // 321: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	198, // 322: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 323: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	197, // 324: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	196, // 325: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 326: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 327: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 328: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 329: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	98,  // 330: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	102, // 331: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	73,  // 332: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	73,  // 333: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	222, // 334: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 335: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 336: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 337: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 338: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 339: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 340: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 341: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	41,  // 342: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
-	45,  // 343: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	48,  // 344: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	50,  // 345: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	180, // 346: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	183, // 347: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	53,  // 348: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	55,  // 349: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	57,  // 350: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	59,  // 351: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	61,  // 352: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	110, // 353: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	63,  // 354: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	67,  // 355: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	69,  // 356: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	71,  // 357: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	74,  // 358: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	76,  // 359: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	79,  // 360: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	82,  // 361: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	85,  // 362: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	87,  // 363: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	90,  // 364: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	92,  // 365: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	97,  // 366: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	99,  // 367: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	101, // 368: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	103, // 369: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	105, // 370: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	107, // 371: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	145, // 372: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	155, // 373: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	157, // 374: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	161, // 375: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	188, // 376: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
-	163, // 377: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	165, // 378: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	167, // 379: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	169, // 380: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	192, // 381: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 382: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 383: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 384: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 385: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 386: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 387: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 388: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	42,  // 389: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
-	46,  // 390: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	49,  // 391: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	51,  // 392: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	181, // 393: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	184, // 394: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	54,  // 395: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	56,  // 396: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	58,  // 397: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	60,  // 398: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	62,  // 399: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	126, // 400: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	65,  // 401: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	68,  // 402: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	70,  // 403: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	72,  // 404: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	75,  // 405: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	77,  // 406: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	80,  // 407: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	83,  // 408: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	86,  // 409: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	88,  // 410: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	91,  // 411: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	93,  // 412: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	98,  // 413: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	100, // 414: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	102, // 415: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	104, // 416: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	106, // 417: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	108, // 418: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	146, // 419: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	156, // 420: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	158, // 421: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	162, // 422: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	189, // 423: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
-	164, // 424: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	166, // 425: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	168, // 426: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	170, // 427: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	195, // 428: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	382, // [382:429] is the sub-list for method output_type
-	335, // [335:382] is the sub-list for method input_type
-	335, // [335:335] is the sub-list for extension type_name
-	335, // [335:335] is the sub-list for extension extendee
-	0,   // [0:335] is the sub-list for field type_name
+	35,  // 322: berth.v1.Call.remove:type_name -> berth.v1.RemoveRequest
+	198, // 323: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 324: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	197, // 325: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	196, // 326: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 327: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 328: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 329: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 330: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	98,  // 331: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	102, // 332: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	36,  // 333: berth.v1.CallResult.remove:type_name -> berth.v1.RemoveResponse
+	73,  // 334: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	73,  // 335: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	222, // 336: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 337: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 338: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 339: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 340: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 341: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 342: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 343: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	41,  // 344: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
+	45,  // 345: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	48,  // 346: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	50,  // 347: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	180, // 348: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	183, // 349: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	53,  // 350: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	55,  // 351: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	57,  // 352: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	59,  // 353: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	61,  // 354: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	110, // 355: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	63,  // 356: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	67,  // 357: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	69,  // 358: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	71,  // 359: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	74,  // 360: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	76,  // 361: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	79,  // 362: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	82,  // 363: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	85,  // 364: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	87,  // 365: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	90,  // 366: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	92,  // 367: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	97,  // 368: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	99,  // 369: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	101, // 370: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	103, // 371: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	105, // 372: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	107, // 373: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	145, // 374: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	155, // 375: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	157, // 376: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	161, // 377: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	188, // 378: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
+	163, // 379: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	165, // 380: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	167, // 381: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	169, // 382: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	192, // 383: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 384: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 385: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 386: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 387: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 388: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 389: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 390: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	42,  // 391: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
+	46,  // 392: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	49,  // 393: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	51,  // 394: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	181, // 395: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	184, // 396: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	54,  // 397: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	56,  // 398: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	58,  // 399: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	60,  // 400: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	62,  // 401: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	126, // 402: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	65,  // 403: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	68,  // 404: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	70,  // 405: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	72,  // 406: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	75,  // 407: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	77,  // 408: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	80,  // 409: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	83,  // 410: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	86,  // 411: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	88,  // 412: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	91,  // 413: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	93,  // 414: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	98,  // 415: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	100, // 416: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	102, // 417: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	104, // 418: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	106, // 419: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	108, // 420: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	146, // 421: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	156, // 422: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	158, // 423: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	162, // 424: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	189, // 425: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
+	164, // 426: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	166, // 427: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	168, // 428: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	170, // 429: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	195, // 430: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	384, // [384:431] is the sub-list for method output_type
+	337, // [337:384] is the sub-list for method input_type
+	337, // [337:337] is the sub-list for extension type_name
+	337, // [337:337] is the sub-list for extension extendee
+	0,   // [0:337] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }

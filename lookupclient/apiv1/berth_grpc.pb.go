@@ -815,7 +815,7 @@ type MembersClient interface {
 	// again with the leader's name in the metadata berth-relay-to, and the server relays the stream.
 	//
 	// An identity has one owner only if every member follows these rules. The cluster cannot enforce
-	// them. docs/member-protocol.md specifies the whole protocol.
+	// them. docs/internals/member-protocol.md specifies the whole protocol.
 	//   - Measure the lease from just before sending the Join, Resume or Keepalive that obtained it,
 	//     on a clock that is never set and keeps running while the process or machine is paused.
 	//   - Self-fence: when the lease expires, stop all activations immediately. Do not wait for a
@@ -966,7 +966,7 @@ type MembersServer interface {
 	// again with the leader's name in the metadata berth-relay-to, and the server relays the stream.
 	//
 	// An identity has one owner only if every member follows these rules. The cluster cannot enforce
-	// them. docs/member-protocol.md specifies the whole protocol.
+	// them. docs/internals/member-protocol.md specifies the whole protocol.
 	//   - Measure the lease from just before sending the Join, Resume or Keepalive that obtained it,
 	//     on a clock that is never set and keeps running while the process or machine is paused.
 	//   - Self-fence: when the lease expires, stop all activations immediately. Do not wait for a
@@ -2855,7 +2855,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Pipeline carries many lookups, placements and lock operations on one stream. A call has the same
+// Pipeline carries many lookups, placements, removals and lock operations on one stream. A call has the same
 // meaning, errors and retry rules as its unary form, and costs much less. Using it is optional.
 type PipelineClient interface {
 	// Exchange runs calls concurrently and returns one result for each, in any order.
@@ -2893,7 +2893,7 @@ type Pipeline_ExchangeClient = grpc.BidiStreamingClient[CallBatch, ResultBatch]
 // All implementations must embed UnimplementedPipelineServer
 // for forward compatibility.
 //
-// Pipeline carries many lookups, placements and lock operations on one stream. A call has the same
+// Pipeline carries many lookups, placements, removals and lock operations on one stream. A call has the same
 // meaning, errors and retry rules as its unary form, and costs much less. Using it is optional.
 type PipelineServer interface {
 	// Exchange runs calls concurrently and returns one result for each, in any order.

@@ -18,9 +18,9 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// removalsInFlight bounds the concurrent removals. The API has no batch call, and each removal
-// waits for its owner, so with much fewer the leader would have little to batch.
-const removalsInFlight = 128
+// removalsInFlightMin bounds the concurrent removals at first, so that an error which hits them all is
+// reported for only a few. The bound grows with the successes, to let the leader form larger batches.
+const removalsInFlightMin = 128
 
 // bulkRemoval is a run of berth remove with several identities.
 type bulkRemoval struct {
@@ -28,6 +28,7 @@ type bulkRemoval struct {
 	client *lookupclient.Client
 	wait   time.Duration
 
+	removed  int
 	header   bool // the table header has been printed
 	failures cli.Failures
 	results  []json.RawMessage // for the one document of the JSON format
@@ -58,7 +59,7 @@ func (b *bulkRemoval) removeBatch(ctx context.Context, ids []placement.Identity)
 		}
 	}
 	errs := make([]error, len(ids))
-	slots := make(chan struct{}, removalsInFlight)
+	slots := make(chan struct{}, min(max(removalsInFlightMin, b.removed), lookupclient.BatchMax))
 	var stopped atomic.Bool
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
@@ -136,6 +137,7 @@ func (b *bulkRemoval) printBatch(ids []placement.Identity, errs []error) error {
 			return err
 		}
 	}
+	b.removed += len(removed)
 	if b.Printer.Format != output.Table || len(removed) == 0 {
 		return stop
 	}

@@ -2,7 +2,6 @@ package clientcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -171,11 +170,7 @@ func (w *watchCmd) printUpdate(u *lookupclient.Update) error {
 		mark := &apiv1.WatchMark{Index: u.Position.Index, Generation: u.Position.Generation, ServedBy: u.ServedBy}
 		lines = append(lines, &apiv1.WatchResponse{Mark: mark})
 	}
-	var err error
-	for _, line := range lines {
-		err = errors.Join(err, w.Printer.Print(line, nil))
-	}
-	return err
+	return output.Documents(&w.Printer, lines)
 }
 
 func (w *watchCmd) printTable(records []*apiv1.WatchRecord, events []*apiv1.Event) error {

@@ -6,51 +6,13 @@ import (
 	"encoding/json"
 	"reflect"
 	"strings"
-
-	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
 // An empty list is printed as [], because jq cannot iterate over null or a missing field.
 //
-// Other zero values stay omitted, so protojson's EmitDefaultValues does not fit. Scripts test for
+// Other zero values stay omitted. Scripts test for
 // their absence, as with nextPageToken, and jq takes both "" and a 64-bit "0" for true. A zero may
 // also stand for a value that the server does not know.
-
-// listedMessage presents a message to protojson as if its empty lists, at any depth, were set.
-type listedMessage struct{ protoreflect.Message }
-
-// ProtoReflect implements proto.Message.
-func (m listedMessage) ProtoReflect() protoreflect.Message { return m }
-
-// Range visits the fields that are set, and all lists.
-func (m listedMessage) Range(visit func(protoreflect.FieldDescriptor, protoreflect.Value) bool) {
-	fields := m.Descriptor().Fields()
-	for i := range fields.Len() {
-		field := fields.Get(i)
-		if !m.Has(field) && !field.IsList() {
-			continue
-		}
-		value := m.Get(field)
-		switch {
-		case field.Message() == nil, field.IsMap(): // the API's maps hold only scalars
-		case field.IsList():
-			value = protoreflect.ValueOfList(listedMessages{value.List()})
-		default:
-			value = protoreflect.ValueOfMessage(listedMessage{value.Message()})
-		}
-		if !visit(field, value) {
-			return
-		}
-	}
-}
-
-// listedMessages is a list whose items are each a listedMessage.
-type listedMessages struct{ protoreflect.List }
-
-// Get returns the item at index i.
-func (l listedMessages) Get(i int) protoreflect.Value {
-	return protoreflect.ValueOfMessage(listedMessage{l.List.Get(i).Message()})
-}
 
 // addEmptyLists rewrites doc, which encoding/json has produced from v, so that each empty slice is [].
 // Tags cannot do that: a nil slice is either omitted or null.

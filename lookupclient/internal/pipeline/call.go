@@ -26,6 +26,9 @@ func Carries(method string, request, response any) (ok bool) {
 	case *apiv1.PlaceRequest:
 		_, ok = response.(*apiv1.PlaceResponse)
 		ok = ok && method == apiv1.Placements_Place_FullMethodName
+	case *apiv1.RemoveRequest:
+		_, ok = response.(*apiv1.RemoveResponse)
+		ok = ok && method == apiv1.Placements_Remove_FullMethodName
 	case *apiv1.AcquireLockRequest:
 		_, ok = response.(*apiv1.AcquireLockResponse)
 		ok = ok && method == apiv1.Locks_AcquireLock_FullMethodName
@@ -245,6 +248,11 @@ func (c *Call) copyResult(result *apiv1.CallResult, response any) bool {
 	case *apiv1.PlaceResponse:
 		if r := result.Place; r != nil {
 			*to = apiv1.PlaceResponse{Placement: r.Placement, Created: r.Created, Kept: r.Kept, Read: read(r.Read)}
+			return true
+		}
+	case *apiv1.RemoveResponse:
+		if r := result.Remove; r != nil {
+			*to = apiv1.RemoveResponse{Done: r.Done, WaitsFor: r.WaitsFor, Placement: r.Placement, Read: read(r.Read)}
 			return true
 		}
 	case *apiv1.AcquireLockResponse:

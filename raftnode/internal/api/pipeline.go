@@ -49,6 +49,8 @@ func (h pipelineHandler) Handle(ctx context.Context, request any) (any, error) {
 		return h.server.Lookup(ctx, req)
 	case *apiv1.PlaceRequest:
 		return h.server.Place(ctx, req)
+	case *apiv1.RemoveRequest:
+		return h.server.Remove(ctx, req)
 	case *apiv1.AcquireLockRequest:
 		return h.guard.Audit(ctx, apiv1.Locks_AcquireLock_FullMethodName, req, func(ctx context.Context, _ any) (any, error) {
 			return h.server.locks.AcquireLock(ctx, req)
@@ -76,6 +78,8 @@ func (h pipelineHandler) HandleBatch(ctx context.Context, b *pipeline.Batch) {
 			ops[i] = h.server.newPlaceOp(c.Message.Place)
 		}
 		_ = (&placeRun{Leader: t, server: h.server, ops: ops, sink: &pipelinePlaces{b, ops}}).run(ctx) // it reports every error to the sink
+	case b.Method == apiv1.Placements_Remove_FullMethodName:
+		(&removeBatch{Batch: b, Leader: t, server: h.server}).run(ctx)
 	default:
 		(&lockBatch{Batch: b, Leader: t, locks: &h.server.locks}).run(ctx)
 	}

@@ -23,15 +23,7 @@ const (
 // Remove orders the owner to stop and release an identity, and waits briefly for that. Only the
 // owner may end a settled placement (F5), so if it does not respond, its lease must expire first.
 func (s *Server) Remove(ctx context.Context, req *apiv1.RemoveRequest) (*apiv1.RemoveResponse, error) {
-	id, err := apimsg.IdentityOf(req.Kind, req.Key)
-	if err != nil {
-		return nil, err
-	}
-	wait, err := waitOf(req.Wait)
-	if err != nil {
-		return nil, err
-	}
-	command, err := apimsg.RequestOf(req.Retry)
+	removal, command, err := newRemoval(req)
 	if err != nil {
 		return nil, err
 	}
@@ -39,20 +31,53 @@ func (s *Server) Remove(ctx context.Context, req *apiv1.RemoveRequest) (*apiv1.R
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkKeptEpoch(ctx, t, id, placement.Epoch(req.Epoch)); err != nil {
+	if err := s.checkKeptEpoch(ctx, t, removal.id, placement.Epoch(req.Epoch)); err != nil {
 		return nil, err
 	}
-	command.Body = &fsm.Evict{Identity: id, Epoch: placement.Epoch(req.Epoch)}
 	r, err := t.Propose(ctx, command)
 	if err != nil {
 		return nil, err
 	}
-	if r.Verdict != placement.Unsettled {
-		if err := apimsg.VerdictError(id, &r); err != nil {
-			return nil, err
-		}
+	if err := removal.applied(&r); err != nil {
+		return nil, err
 	}
-	return s.awaitRemoval(ctx, t, id, r.Entry.Epoch, wait)
+	return s.awaitRemoval(ctx, t, removal)
+}
+
+// removal is a Remove call in progress.
+type removal struct {
+	id   placement.Identity
+	wait time.Duration
+	// epoch is that of the evicted placement. Zero means that the removal was already in progress.
+	epoch placement.Epoch
+}
+
+// newRemoval validates a request, and returns its command.
+func newRemoval(req *apiv1.RemoveRequest) (r removal, command fsm.Command, err error) {
+	if r.id, err = apimsg.IdentityOf(req.Kind, req.Key); err != nil {
+		return r, command, err
+	}
+	if r.wait, err = waitOf(req.Wait); err != nil {
+		return r, command, err
+	}
+	command, err = apimsg.RequestOf(req.Retry)
+	command.Body = &fsm.Evict{Identity: r.id, Epoch: placement.Epoch(req.Epoch)}
+	return r, command, err
+}
+
+// applied records the result of the command. It returns an error if there is nothing to wait for.
+func (r *removal) applied(result *fsm.Result) error {
+	r.epoch = result.Entry.Epoch
+	if result.Verdict == placement.Unsettled {
+		return nil
+	}
+	return apimsg.VerdictError(r.id, result)
+}
+
+// isDone reports whether the removal is complete, given the identity's current entry.
+func (r *removal) isDone(e placement.Entry) bool {
+	placedAgain := e.Phase != placement.Tombstone && e.Epoch != r.epoch
+	return e.Phase == placement.Absent || placedAgain
 }
 
 // checkKeptEpoch returns EPOCH_MISMATCH if id is kept and is not placed under epoch. It stands in for
@@ -85,19 +110,16 @@ func waitOf(d *durationpb.Duration) (time.Duration, error) {
 	return wait, nil
 }
 
-// awaitRemoval waits until the placement with the given epoch is no longer visible on any server.
-// An epoch of zero means that the removal was already in progress.
-func (s *Server) awaitRemoval(
-	ctx context.Context, t serving.Leader, id placement.Identity, epoch placement.Epoch, wait time.Duration,
-) (*apiv1.RemoveResponse, error) {
-	timer := time.NewTimer(wait)
+// awaitRemoval waits until the evicted placement is no longer visible on any server.
+func (s *Server) awaitRemoval(ctx context.Context, t serving.Leader, r removal) (*apiv1.RemoveResponse, error) {
+	id := r.id
+	timer := time.NewTimer(r.wait)
 	defer timer.Stop()
 	for {
 		w := t.Driver.Watches.Watch(id)
 		v := t.Group.View()
 		e, owner := v.Lookup(id)
-		placedAgain := e.Phase != placement.Tombstone && e.Epoch != epoch
-		if e.Phase == placement.Absent || placedAgain {
+		if r.isDone(e) {
 			t.Driver.Watches.Unwatch(w)
 			return &apiv1.RemoveResponse{Done: true, Read: s.ReadInfo(ctx, v)}, nil
 		}

@@ -1,30 +1,42 @@
 package httpapi
 
 import (
-	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/berth/berth/internal/apijson"
 )
 
-// compactJSON encodes each message deterministically, on one line. protojson deliberately varies
-// its whitespace from build to build.
+// compactJSON encodes each message deterministically, on one line.
 type compactJSON struct{ runtime.JSONPb }
 
 // Marshal encodes v as one line, including the line feed.
 func (c *compactJSON) Marshal(v any) ([]byte, error) {
-	b, err := c.JSONPb.Marshal(v)
-	if err != nil {
-		return nil, err
+	if m, ok := v.(proto.Message); ok {
+		return encodeLine("", m, "\n")
 	}
-	var out bytes.Buffer
-	if err := json.Compact(&out, b); err != nil {
-		return nil, err
+	// The gateway wraps each message of a stream in a map.
+	if chunk, ok := v.(map[string]any); ok {
+		if m, ok := chunk["result"].(proto.Message); ok {
+			return encodeLine(`{"result":`, m, "}\n")
+		}
 	}
-	out.WriteByte('\n')
-	return out.Bytes(), nil
+	if chunk, ok := v.(map[string]proto.Message); ok && chunk["error"] != nil {
+		return encodeLine(`{"error":`, chunk["error"], "}\n")
+	}
+	return nil, fmt.Errorf("cannot encode a %T", v)
+}
+
+func encodeLine(before string, m proto.Message, after string) ([]byte, error) {
+	const expansion = 3 // about how much longer JSON is than the wire format
+	line := append(make([]byte, 0, expansion*proto.Size(m)), before...)
+	line, err := apijson.Options{}.Append(line, m)
+	return append(line, after...), err
 }
 
 // Delimiter returns nil, because Marshal already terminates each message of a stream.
@@ -33,16 +45,26 @@ func (c *compactJSON) Delimiter() []byte { return nil }
 // NewDecoder returns a decoder that also accepts enums and durations as people type them.
 func (c *compactJSON) NewDecoder(r io.Reader) runtime.Decoder {
 	d := json.NewDecoder(r)
-	return runtime.DecoderFunc(func(v any) (err error) {
+	return runtime.DecoderFunc(func(v any) error {
 		var raw json.RawMessage
 		if err := d.Decode(&raw); err != nil {
 			return err
 		}
 		if m, ok := v.(proto.Message); ok {
-			if raw, err = canonicalJSON(raw, m.ProtoReflect().Descriptor()); err != nil {
-				return err
-			}
+			return decodeMessage(raw, m)
 		}
 		return c.Unmarshal(raw, v)
 	})
+}
+
+// decodeMessage tries the strict forms first, because a rewrite takes another pass over the body.
+func decodeMessage(raw []byte, m proto.Message) error {
+	if protojson.Unmarshal(raw, m) == nil {
+		return nil
+	}
+	canonical, err := canonicalJSON(raw, m.ProtoReflect().Descriptor())
+	if err != nil {
+		return err
+	}
+	return protojson.Unmarshal(canonical, m) // it resets m
 }

@@ -92,6 +92,12 @@ func (b *Batch) Settled(c *Call, e placement.Entry, owner *placement.Member, cre
 // NotPlaced ends a Lookup call whose identity is absent.
 func (b *Batch) NotPlaced(c *Call) { b.notPlaced = append(b.notPlaced, c) }
 
+// Removed ends a Remove call that is done.
+func (b *Batch) Removed(c *Call) {
+	m := b.succeed(c)
+	m.Results = append(m.Results, resultOf(c.Message.Id, &apiv1.RemoveResponse{Done: true}, nil))
+}
+
 // Granted ends an AcquireLock call that holds its lock. ttl is that of its session.
 func (b *Batch) Granted(c *Call, token placement.Epoch, ttl time.Duration) {
 	m := b.succeed(c)

@@ -73,6 +73,8 @@ func (c *Call) batchable() bool {
 		return isPlainLookup(r) && (c.lookedUp || r.Level == apiv1.Level_LEADER)
 	case *apiv1.PlaceRequest:
 		retry, plain = r.Retry, !r.Keep && r.On == 0 && r.CreatedEpoch == 0 && (c.lookedUp || !apimsg.LooksUpFirst(r))
+	case *apiv1.RemoveRequest:
+		retry, plain = r.Retry, r.Epoch == 0
 	case *apiv1.AcquireLockRequest:
 		retry, plain = r.Retry, r.Session != 0
 	case *apiv1.ReleaseLockRequest:
@@ -93,6 +95,7 @@ func resultOf(id uint64, response any, err error) *apiv1.CallResult {
 	}
 	r.Lookup, _ = response.(*apiv1.LookupResponse)
 	r.Place, _ = response.(*apiv1.PlaceResponse)
+	r.Remove, _ = response.(*apiv1.RemoveResponse)
 	r.AcquireLock, _ = response.(*apiv1.AcquireLockResponse)
 	r.ReleaseLock, _ = response.(*apiv1.ReleaseLockResponse)
 	return r
