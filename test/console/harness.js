@@ -106,7 +106,7 @@ export class Sandbox {
   async servers(n) {
     const servers = await this.dev("--servers", String(n), "--hosts", "0"); // it finds free ports, but takes no lease
     await this.berth("dev", "stop", "--data-dir", "dev");
-    for (const { args } of servers) this.start(...args.slice(1), "--member-ttl", "60s");
+    for (const server of servers) server.pid = Number(this.start(...server.args.slice(1), "--member-ttl", "60s").pid);
     await until(() => this.berth("count", "--server", servers[0].grpc));
     return servers;
   }

@@ -64,7 +64,7 @@ test("a narrow window does not split a port", async () => {
 });
 
 test("identity", async () => {
-  const { page, sees, check } = await open("/#/identity");
+  const { page, sees, go, check } = await open("/#/identity");
   await sees(".note", /^50 of \d+ placements in all/);
   await page.getByRole("button", { name: "Search further" }).click();
   await sees(".note", /^100 of \d+ placements in all/);
@@ -75,6 +75,7 @@ test("identity", async () => {
     await page.keyboard.press("Enter");
   };
   await search("  cart/11 ");
+  await page.locator(".note", { hasText: "Did you mean cart/11?" }).getByRole("link").click();
   await sees("dl", new RegExp(`Owner${carts[11].member} live.*Epoch${carts[11].epoch}WhyIt ranked first`));
   await sees("[aria-label=Candidates] tbody tr:first-child", `${carts[11].member} (owner)`);
   await sees("[aria-label=History] tbody", /settled.*placed/);
@@ -88,7 +89,7 @@ test("identity", async () => {
   assert.deepEqual(await page.locator("[aria-label=Placements] td:first-child").allTextContents(), numbered(30, "room/"));
   await search("Room/7");
   await sees(".note", "Did you mean room/7?");
-  await search("no kind/7");
+  await go("#/identity?id=no+kind/7");
   await sees(".problem", "a kind is an ASCII letter or digit");
   await check();
 });
@@ -133,6 +134,7 @@ test("events", async () => {
 
   await go("#/events?kind=no+kind");
   await sees(".problem", /rejected the filter.*a kind is an ASCII letter/);
+  await sees("#freshness", "Live");
   await check();
 });
 

@@ -10,6 +10,8 @@ import { Sandbox, until } from "./harness.js";
 const box = new Sandbox();
 let origin = "";
 let server = "";
+/** @type {import("node:child_process").ChildProcess} */
+let serverProcess;
 
 /** @param {string} name */
 const tls = (name) => ["--tls-cert", `certs/${name}.crt`, "--tls-key", `certs/${name}.key`, "--tls-ca", "certs/ca.crt"];
@@ -39,9 +41,9 @@ before(async () => {
   await box.berth("dev", "stop", "--data-dir", "dev");
   server = grpc;
   origin = `https://${http}`;
-  box.start(...args.slice(1), ...tls("s1"));
+  serverProcess = box.start(...args.slice(1), ...tls("s1"));
   box.start("host", "--server", grpc, "--name", "shop", "--kinds", "cart,secret", ...tls("host"));
-  for (const id of ["secret/1", "cart/1"]) await until(() => box.berth("place", id, "--server", grpc, ...tls("host")));
+  for (const id of ["secret/1", "cart/docs/1"]) await until(() => box.berth("place", id, "--server", grpc, ...tls("host")));
 });
 after(() => box.close());
 
@@ -68,7 +70,7 @@ test("a reader sees every page", async () => {
 test("a reader that is limited to kinds sees only those", async () => {
   const { page, sees, go, check } = await openAs("carts");
   await sees(".legend", /^cart 1other kinds 1$/);
-  for (const [hash, ...texts] of [["#/identity", "cart/1"], ["#/kinds", "rendezvous"], ["#/events", "member joined"], ["#/member?name=shop", "cart1.00×", "member joined"]]) {
+  for (const [hash, ...texts] of [["#/identity", "cart/docs/1"], ["#/kinds", "rendezvous"], ["#/events", "member joined"], ["#/member?name=shop", "cart1.00×", "member joined"]]) {
     await go(hash);
     for (const text of texts) await sees("tbody", text);
     assert.doesNotMatch(await page.locator("main").innerText(), /secret/);
@@ -83,7 +85,19 @@ test("a reader that is limited to kinds sees only those", async () => {
   await check();
 });
 
-test("berth console needs no certificate in the browser", async () => {
+test("a reader that is limited to kinds finds a key that has a slash", async () => {
+  const { page, sees, go, check } = await openAs("carts");
+  await go("#/identity?q=docs/1");
+  await sees("[aria-label=Placements]", "cart/docs/1");
+  await sees("#freshness", "Searched at");
+  assert.equal(await page.locator("#banner").textContent(), "");
+  await go("#/identity?q=secret/1");
+  await sees(".empty", "No placement matches");
+  await sees(".note", "There is no kind secret that you may see");
+  await check();
+});
+
+test("berth console needs no certificate in the browser, and says in words that the server is down", async () => {
   const [line] = await once(box.start("console", "--server", server, ...tls("reader")).stdout, "data");
   const { sees, go, check } = await box.open(String(line).trim());
   await sees(".verdict", "Healthy");
@@ -91,5 +105,7 @@ test("berth console needs no certificate in the browser", async () => {
   await sees("tbody", "member joined");
   await box.berth("place", "cart/streamed", "--server", server, ...tls("host"));
   await sees("tbody", "cart/streamed");
+  serverProcess.kill("SIGKILL");
+  await sees("#banner", /berth console cannot reach a server's HTTP port \(see --http-server\): [\d.:]+ refuses the connection\. Retrying\.$/);
   await check();
 });

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
@@ -88,9 +89,30 @@ func (f *failover) send(r *http.Request) (*http.Response, error) {
 			return resp, err
 		}
 		f.current.CompareAndSwap(i, (i+1)%n)
-		errs = append(errs, fmt.Errorf("%s: %w", f.servers[i], err))
+		errs = append(errs, fmt.Errorf("%s %s", f.servers[i], describeFailure(err)))
 	}
 	return nil, errors.Join(errs...)
+}
+
+// describeFailure returns what a server has done, in words that can follow its address.
+func describeFailure(err error) string {
+	var lookup *net.DNSError
+	var network net.Error
+	var system syscall.Errno
+	switch {
+	case errors.As(err, &lookup):
+		return "has a name that cannot be resolved"
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return "refuses the connection"
+	case errors.As(err, &network) && network.Timeout():
+		return "does not respond"
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+		return "has closed the connection"
+	case errors.As(err, &system):
+		return "cannot be reached from this machine"
+	}
+	// Mostly a certificate is wrong, and only the error's text says how.
+	return "cannot be used: " + err.Error()
 }
 
 // errorBytesMax is more than any error of the API has.

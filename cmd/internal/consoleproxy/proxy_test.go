@@ -52,6 +52,20 @@ func TestProxy(t *testing.T) {
 	}
 }
 
+func TestProxy_SaysWhyEachServerFailed(t *testing.T) {
+	broken := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer broken.Close()
+	stopped := httptest.NewServer(nil)
+	stopped.Close()
+	servers := []string{broken.Listener.Addr().String(), stopped.Listener.Addr().String()}
+	p, w := New(Config{Servers: servers}), httptest.NewRecorder()
+	p.ServeHTTP(w, httptest.NewRequest("GET", "http://127.0.0.1:9"+p.Path(), nil))
+	want := fmt.Sprintf(`: %s has closed the connection; %s refuses the connection"`, servers[0], servers[1])
+	if got := w.Body.String(); w.Code != http.StatusBadGateway || !strings.Contains(got, want) {
+		t.Errorf("got %d %s, want 502 with %s", w.Code, got, want)
+	}
+}
+
 func TestUserListener(t *testing.T) {
 	if _, err := os.Stat("/proc/net/tcp"); err != nil {
 		t.Skip("the system has no table of sockets")

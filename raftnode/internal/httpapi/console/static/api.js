@@ -41,13 +41,20 @@ export function asApiError(error) {
   return new ApiError(String(error));
 }
 
+// The gRPC codes CANCELLED, DEADLINE_EXCEEDED and UNAVAILABLE.
+const transportCodes = new Set([1, 4, 14]);
+
 /**
- * Converts a google.rpc.Status.
- * @param {{message: string, details?: {reason?: string, metadata?: Record<string, string>}[]}} status
+ * Converts a google.rpc.Status. It leaves out the text of transport errors, such as "context
+ * deadline exceeded", which tells an operator nothing.
+ * @param {{code?: number, message: string, details?: {reason?: string, metadata?: Record<string, string>}[]}} status
  */
 export function statusError(status) {
   const info = status.details?.find((d) => d.reason);
-  return new ApiError(status.message, info?.reason, info?.metadata);
+  if (!info && transportCodes.has(status.code ?? 0)) return new ApiError(`${server()} did not complete the request`);
+  // These messages give the diagnosis, a colon, and then the error of the last attempt.
+  const endsInCause = info?.reason === "NO_LEADER" || info?.reason === "NO_QUORUM";
+  return new ApiError(endsInCause ? status.message.split(": ")[0] : status.message, info?.reason, info?.metadata);
 }
 
 /**

@@ -80,7 +80,7 @@ export function timestamp(time) {
 export const words = (value) => String(value ?? "unknown").toLowerCase().replaceAll("_", " ");
 
 /**
- * Capitalizes a server's message and ends it with a period.
+ * Capitalizes a server's message, unless it begins with the name berth, and ends it with a period.
  * @param {string} text
  */
-export const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (c) => c.toUpperCase()).replace(/\.?$/, ".");
+export const sentence = (text) => text.replace(/^(?!berth )[a-z](?=[a-z]* )/, (c) => c.toUpperCase()).replace(/\.?$/, ".");

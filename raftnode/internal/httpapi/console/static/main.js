@@ -16,6 +16,7 @@ import { openMember } from "./pages/member.js";
 import { openMembers } from "./pages/members.js";
 import { openOverview } from "./pages/overview.js";
 import { describeFallback, lacksLeader } from "./stale.js";
+import { currentVisit, restorePlace, savePlace } from "./visits.js";
 import { consoleLink, href } from "./widgets.js";
 
 /** @import {Source} from "./feed.js" */
@@ -26,6 +27,7 @@ import { consoleLink, href } from "./widgets.js";
  * @property {HTMLElement} root where the page adds its elements
  * @property {URLSearchParams} params
  * @property {AbortSignal} signal aborted when the page closes
+ * @property {import("./visits.js").Visit} visit
  * @property {Feed<import("./types.js").Status>} status
  * @property {Feed<import("./types.js").Server[] | undefined>} ownView the servers as this one sees them, while there is no status
  * @property {Feed<import("./metrics.js").Point[]>} metrics
@@ -33,7 +35,8 @@ import { consoleLink, href } from "./widgets.js";
 
 /**
  * An open page. render runs after each change of a source.
- * @typedef {{sources: Source[], render: () => void}} Page
+ * A page that has a search is not live, because the results are not refreshed.
+ * @typedef {{sources: Source[], render: () => void, search?: {started: string, busy: boolean}}} Page
  */
 
 /**
@@ -67,7 +70,7 @@ const ownView = new Feed(async (signal) => {
   return /** @type {{servers?: import("./types.js").Server[]}} */ (await getJSON("v1/server?listServers=true", signal)).servers;
 }, forever);
 
-/** @type {(Page & {path: string, close: () => void}) | undefined} */
+/** @type {(Page & {path: string, visit: Context["visit"], close: () => void}) | undefined} */
 let current;
 // The ID of the control that had the focus before the page was opened again.
 let focusAgain = "";
@@ -77,6 +80,7 @@ function navigate() {
   const page = pages.find((p) => p.path === path) ?? pages[0];
   const previous = current;
   const focused = document.activeElement?.id;
+  if (previous) savePlace(previous.visit);
   previous?.close();
 
   const params = new URLSearchParams(search);
@@ -87,14 +91,20 @@ function navigate() {
   const heading = h("h1", { tabindex: -1, class: "unseen" }, page.title);
   root.replaceChildren(heading);
   const stop = new AbortController();
-  const context = { root, params, signal: stop.signal, status, ownView, metrics };
-  current = { ...page.open(context), path: page.path, close: () => stop.abort() };
-  notify();
+  const visit = currentVisit();
+  const context = { root, params, signal: stop.signal, visit, status, ownView, metrics };
+  // A copy would lose the page's getters.
+  current = Object.assign(page.open(context), { path: page.path, visit, close: () => stop.abort() });
 
-  if (previous) heading.focus();
-  focusAgain = previous?.path === page.path ? (focused ?? "") : "";
-  restoreFocus();
+  if (previous) heading.focus({ preventScroll: true });
+  scrollTo({ top: 0 });
+  const returns = visit.scrollY !== undefined;
+  focusAgain = previous?.path === page.path && !returns ? (focused ?? "") : "";
+  notify();
 }
+
+/** @param {Page} page */
+const hasLoaded = ({ sources, search }) => !search?.busy && sources.every((s) => s.updated > 0 || s.error);
 
 /** Returns the focus to the control that opened the page again, once the page has drawn it. */
 function restoreFocus() {
@@ -120,7 +130,10 @@ function restoreFocus() {
 function freshness(own) {
   const sources = [...own, status];
   const stale = sources.filter(isStale);
-  if (stale.length === 0) return sources.some((s) => s.updated === 0) ? { tone: "plain", label: "Loading" } : { tone: "good", label: "Live" };
+  if (stale.length === 0) {
+    if (sources.some((s) => s.updated === 0)) return { tone: "plain", label: "Loading" };
+    return current?.search ? { tone: "plain", label: `Searched at ${current.search.started}` } : { tone: "good", label: "Live" };
+  }
 
   const local = own.find((s) => s.fallback);
   if (local?.fallback) {
@@ -168,11 +181,22 @@ function banner(headline, error) {
   );
 }
 
+/** Tells the style sheet the banner's height, and uncovers the focus if the banner has grown over it. */
+function keepFocusBelowBanner() {
+  const { height, bottom } = find("#banner").getBoundingClientRect();
+  document.documentElement.style.setProperty("--banner-height", `${height}px`);
+  const link = document.querySelector("main :is(a, button, input, select):focus");
+  const box = link?.getBoundingClientRect();
+  if (box && box.bottom > 0 && box.top < bottom) link?.scrollIntoView({ block: "nearest" });
+}
+
 changes.addEventListener("change", () => {
   renderFreshness();
   current?.render();
   restoreFocus();
+  if (current && hasLoaded(current)) restorePlace(current.visit, find("main"));
 });
+new ResizeObserver(keepFocusBelowBanner).observe(find("#banner"));
 setInterval(() => document.hidden || notify(), 1000); // data also becomes stale while a request hangs
 addEventListener("hashchange", navigate);
 addEventListener("keydown", (event) => {

@@ -49,7 +49,8 @@ export function quantile(q, buckets) {
   return NaN;
 }
 
-// The console's own calls are not among these, except the lookups of the identity page.
+// The console's own calls are not among these, except the lookups of the identity page, which
+// never count as failed.
 const lookups = /\/(Batch)?Lookup$/;
 const places = /\/(Batch)?Place$/;
 const locks = /\/(Acquire|Release|Renew)Lock$/;

@@ -15,9 +15,16 @@ export const href = (page, params = {}) => `#/${page}${query(params)}`;
 
 /**
  * Shows a name that a user chose, with its spaces, and isolated from the direction of other text.
+ * Spaces at its ends are marked, because they would be invisible.
  * @param {string | undefined} text
  */
-export const userText = (text) => h("bdi", { class: "name" }, text);
+export function userText(text = "") {
+  const start = text.length - text.trimStart().length;
+  const end = Math.max(start, text.trimEnd().length);
+  /** @param {string} spaces */
+  const marked = (spaces) => spaces && h("span", { class: "space" }, spaces);
+  return h("bdi", { class: "name" }, marked(text.slice(0, start)), text.slice(start, end), marked(text.slice(end)));
+}
 
 /**
  * Shows a network address. If it needs more than one line, its port stays in one piece.
@@ -144,7 +151,7 @@ export function table(label, columns, rows, layout = "stacking") {
  */
 export function pager(page, params, nextPageToken) {
   /** @type {(token: string, text: string) => Node} */
-  const link = (token, text) => h("a", { href: href(page, { ...Object.fromEntries(params), page: token }) }, text);
+  const link = (token, text) => h("a", { href: href(page, { ...Object.fromEntries(params), page: token }), "data-key": text }, text);
   const links = [params.get("page") && link("", "First page"), nextPageToken && link(nextPageToken, "Next page")];
   return links.some(Boolean) && h("p", { class: "pager" }, links);
 }
@@ -157,11 +164,13 @@ export const facts = (pairs) => h("dl", {}, pairs.map(([term, value]) => (value 
 
 /**
  * A field of a form: a text box, or a list if it has options, which are values and their labels.
- * @typedef {{name: string, label: string, hint?: string, options?: [string, string][]}} Field
+ * An exact field holds a key or a lock's name, which may begin or end with spaces.
+ * @typedef {{name: string, label: string, hint?: string, exact?: boolean, options?: [string, string][]}} Field
  */
 
 /**
- * Returns a form that puts its values into the page's address. It removes spaces around them.
+ * Returns a form that puts its values into the page's address. It removes spaces around them,
+ * unless the field is exact.
  * @param {string} page
  * @param {URLSearchParams} params
  * @param {Field[]} fields
@@ -181,9 +190,15 @@ export function form(page, params, fields, action) {
   element.append(h("button", { id: "submit", class: "primary" }, action));
   element.addEventListener("submit", (event) => {
     event.preventDefault();
-    const target = href(page, Object.fromEntries([...new FormData(element)].map(([key, value]) => [key, String(value).trim()])));
-    if (target === location.hash) dispatchEvent(new Event("hashchange"));
-    else location.hash = target;
+    const data = new FormData(element);
+    const values = fields.map(({ name, exact }) => [name, exact ? String(data.get(name)) : String(data.get(name)).trim()]);
+    const target = href(page, Object.fromEntries(values));
+    if (target !== location.hash) {
+      location.hash = target;
+      return;
+    }
+    history.replaceState(null, ""); // a new visit, which starts at the top
+    dispatchEvent(new Event("hashchange"));
   });
   return element;
 }

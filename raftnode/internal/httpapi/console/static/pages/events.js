@@ -28,7 +28,7 @@ export function openEvents({ root, params, signal }) {
   /** @type {import("../widgets.js").Field[]} */
   const fields = [
     { name: "kind", label: "Kind", hint: "any" },
-    { name: "prefix", label: "Start of the key", hint: "any" },
+    { name: "prefix", label: "Start of the key", hint: "any", exact: true },
     { name: "member", label: "Member", hint: "any" },
     { name: "types", label: "Types", options: typeGroups.some(([t]) => t === types) ? typeGroups : [...typeGroups, [types, types]] },
   ];

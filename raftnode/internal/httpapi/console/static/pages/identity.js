@@ -1,15 +1,15 @@
 // One identity: its owner, why it was chosen, and its history. The search is in search.js.
 
-import { ApiError, getJSON, pathEnd } from "../api.js";
+import { ApiError, getJSON, pathEnd, query } from "../api.js";
 import { h, patch } from "../dom.js";
 import { eventDetails } from "../eventlist.js";
-import { count, plural, timestamp } from "../format.js";
+import { count, duration, plural, seconds, timestamp } from "../format.js";
 import { FallbackFeed } from "../stale.js";
-import { address, badge, card, empty, facts, form, loading, memberLink, muted, note, table, userText } from "../widgets.js";
+import { address, badge, card, empty, facts, form, href, loading, memberLink, muted, note, table, userText } from "../widgets.js";
 import { startSearch } from "./search.js";
 
 /** @import {Context, Page} from "../main.js" */
-/** @import {Candidate, ClusterEvent, Explanation, Placement, Read} from "../types.js" */
+/** @import {Alarm, Candidate, ClusterEvent, Explanation, Placement, Read} from "../types.js" */
 /** @import {Column} from "../widgets.js" */
 
 /** @typedef {{placement: Placement, explanation: Explanation, read: Read}} Lookup */
@@ -18,6 +18,8 @@ import { startSearch } from "./search.js";
 
 const historyMax = 100;
 const candidatesMax = 10;
+// The page looks for the cause of a late alarm among this many overdue alarms of its kind.
+const overdueMax = 200;
 
 const reasons = new Map([
   ["rendezvous", "It ranked first for this key by rendezvous hashing."],
@@ -40,46 +42,79 @@ const withoutOwner = new Map([
 
 /**
  * The parameter id names an identity. q is a search, which also shows the identity that it names.
+ * With in=keys, q is the start of a key, even if it begins with the name of a kind.
  * @param {Context} context
  * @returns {Page}
  */
-export function openIdentity({ root, params, signal }) {
+export function openIdentity({ root, params, signal, visit }) {
   const text = params.get("id") ?? params.get("q") ?? "";
   /** @type {import("../widgets.js").Field[]} */
   const fields = [
-    { name: "q", label: "Identity, kind or start of a key", hint: "cart/42" },
+    { name: "q", label: "Identity, kind or start of a key", hint: "cart/42", exact: true },
     { name: "member", label: "Owner", hint: "any member" },
     { name: "phase", label: "State", options: [["", "Any"], ["settled", "Settled"], ["pending", "Pending"], ["tombstone", "Being removed"], ["kept", "Kept running"]] },
   ];
   const details = h("div", { class: "data" });
   root.append(form("identity", new URLSearchParams({ ...Object.fromEntries(params), q: text }), fields, "Search"), details);
   const [, kind, key] = /^([^/]+)\/(.+)$/s.exec(text) ?? [];
-  if (!params.has("id") || !key) root.append(startSearch(text, params, signal));
-  if (!key) return { sources: [], render() {} };
+  const search = params.has("id") && key ? undefined : startSearch(text, params, visit, signal);
+  if (search) root.append(search.element);
+  if (!key || params.has("in")) return { sources: [], search, render() {} };
 
-  const feed = new FallbackFeed((level) => load(encodeURIComponent(kind) + pathEnd(key), level, signal), signal);
-  return { sources: [feed], render: () => patch(details, feed.value ? draw(feed.value) : loading(feed)) };
+  // The text of a search may be only a key, so its first part may be a kind that the reader cannot see.
+  const rejections = search ? ["INVALID_ARGUMENT", "PERMISSION_DENIED"] : ["INVALID_ARGUMENT"];
+  /** @type {Data | undefined} */
+  let rejected;
+  const feed = new FallbackFeed(async (level) => {
+    try {
+      return rejected ?? (await load(kind, key, level, signal));
+    } catch (error) {
+      if (!(error instanceof ApiError && rejections.includes(error.reason))) throw error;
+      rejected = { problem: error.message };
+      return rejected;
+    }
+  }, signal);
+
+  function render() {
+    const data = feed.value;
+    const found = data && "lookup" in data ? data : undefined;
+    if (found) search?.follow(found.lookup.placement);
+    const isIdentity = !search || search.namesKind || (found && hasTrace(found));
+    patch(details, isIdentity && (data ? draw(data) : loading(feed)));
+  }
+  return { sources: [feed], search, render };
 }
 
 /**
- * Returns the identity's state, or the server's explanation of why there can be no such identity.
- * @param {string} path
+ * Reports whether the server knows anything of an identity.
+ * @param {{lookup: Lookup, history: History}} data
+ */
+function hasTrace({ lookup: { placement, explanation: x }, history }) {
+  return placement.phase !== "ABSENT" || Boolean(history.events || x.kept || x.alarm || x.blocked);
+}
+
+/**
+ * @param {string} kind
+ * @param {string} key
  * @param {string} level
  * @param {AbortSignal} signal
  * @returns {Promise<Data>}
  */
-async function load(path, level, signal) {
-  try {
-    /** @type {[Lookup, History]} */
-    const [lookup, history] = await Promise.all([
-      getJSON(`v1/placements/${path}?explain=true&level=${level}`, signal),
-      getJSON(`v1/history/${path}?limit=${historyMax}&level=${level}`, signal),
-    ]);
-    return { lookup, history, read: lookup.read };
-  } catch (error) {
-    if (error instanceof ApiError && error.reason === "INVALID_ARGUMENT") return { problem: error.message };
-    throw error;
+async function load(kind, key, level, signal) {
+  const path = encodeURIComponent(kind) + pathEnd(key);
+  /** @type {[Lookup, History]} */
+  const [lookup, history] = await Promise.all([
+    getJSON(`v1/placements/${path}?explain=true&level=${level}`, signal),
+    getJSON(`v1/history/${path}?limit=${historyMax}&level=${level}`, signal),
+  ]);
+  const x = lookup.explanation;
+  // A follower serves the lookup itself, but only the leader knows why an alarm is late.
+  if (x.alarm?.overdue && !x.alarm.waitsFor && level === "leader") {
+    /** @type {{alarms?: Alarm[]}} */
+    const { alarms } = await getJSON(`v1/alarms${query({ kind, overdue: true, pageSize: overdueMax })}`, signal);
+    x.alarm = alarms?.find((a) => a.key === key) ?? x.alarm;
   }
+  return { lookup, history, read: lookup.read };
 }
 
 /** @param {Data} data */
@@ -88,7 +123,7 @@ function draw(data) {
   const { lookup, history } = data;
   const { placement: p, explanation: x } = lookup;
   const summary = card([userText(`${p.kind}/${p.key}`), " ", badge(p.phase), p.draining && [" ", badge("stopping")]], ownerFacts(p, x));
-  if (p.phase === "ABSENT" && !history.events && !x.kept) return summary;
+  if (p.phase === "ABSENT" && !history.events && !x.kept) return [summary, history.afterIndex && historyCard(history)];
   return [h("div", { class: "pair" }, summary, candidates(p, x)), historyCard(history)];
 }
 
@@ -105,12 +140,23 @@ function ownerFacts(p, x) {
     ["Placed", p.member && placedTime(x)],
     ["Confirmed", p.phase === "PENDING" ? "not yet" : timestamp(x.settled)],
     ["Kept running", x.kept && [`since ${timestamp(x.kept.since)}`, x.kept.waitsFor && h("small", {}, `Waiting: ${x.kept.waitsFor}`)]],
-    ["Alarm", x.alarm && [timestamp(x.alarm.due), x.alarm.waitsFor && h("small", {}, `Waiting for ${x.alarm.waitsFor}`)]],
+    ["Alarm", x.alarm && alarmFact(x.alarm)],
     ["Alarm failures", x.alarm?.failures && [`${x.alarm.failures} in a row, the last: `, h("bdi", {}, x.alarm.lastFailure)]],
     ["Moving to", memberLink(x.movingTo)],
     ["Crashes", x.crashes && `${x.crashes} in a row, the last at ${timestamp(x.lastCrash)}`],
     ["Blocked", x.blocked && (x.blocked === "-" ? "No reason was given." : h("bdi", {}, x.blocked))],
   ]);
+}
+
+/** @param {Alarm} alarm */
+function alarmFact({ kind, due, overdue, waitsFor, failures }) {
+  const lacksCause = overdue && !waitsFor && !failures;
+  return [
+    timestamp(due),
+    overdue && h("div", {}, badge("overdue"), ` by ${duration(Math.ceil(seconds(overdue)))}`),
+    waitsFor && h("small", {}, `Waiting for ${waitsFor}`),
+    lacksCause && h("small", {}, "For the cause, see ", h("a", { href: href("alarms", { kind }) }, "the alarms"), "."),
+  ];
 }
 
 /** @param {Explanation} x */
@@ -151,9 +197,10 @@ function historyCard({ events = [], afterIndex, more, read }) {
     ["Details", eventDetails, "grow"],
     ["Log index", (e) => count(e.index), "number"],
   ];
+  const none = afterIndex ? "No events are retained. It may have had an owner before." : "It has no events.";
   return card(
     "History",
-    events.length > 0 ? table("History", columns, events.toReversed()) : empty("No events are retained."),
+    events.length > 0 ? table("History", columns, events.toReversed()) : empty(none),
     more ? note(`These are the newest ${historyMax} events.`) : afterIndex && note(`${read.servedBy} retains only the events after log index ${count(afterIndex)}.`),
   );
 }

@@ -138,7 +138,7 @@ function groupLinks(loads, params) {
   const names = new Set(loads.flatMap((l) => Object.keys(l.member?.labels ?? {})));
   const labels = [...names].sort(byName).slice(0, labelsMax);
   const choices = [...new Set(["", ...labels, chosen])];
-  const links = choices.map((by, i) => h("a", { id: `by-${i}`, href: linkWith(params, { by }), "aria-current": by === chosen && "true" }, by ? userText(by) : "member"));
+  const links = choices.map((by) => h("a", { id: `by-${by}`, href: linkWith(params, { by }), "aria-current": by === chosen && "true" }, by ? userText(by) : "member"));
   return choices.length > 1 && h("div", { class: "choices", role: "group", "aria-label": "Group by" }, muted("Group by"), links);
 }
 

@@ -125,7 +125,7 @@ export function failuresCard(status, selects) {
     ["Requests", (f) => count(f.count), "number"],
   ];
   return card(
-    ["Failed requests ", muted("on all servers, in the past 5 minutes")],
+    ["Failed requests ", muted("on the reachable servers, in the past 5 minutes")],
     failures.length > 0 ? [table("Failed requests", columns, failures), note("berth explain REASON says what to do.")] : empty("None."),
   );
 }

@@ -20,7 +20,7 @@ const namesMax = 3;
  */
 export function openLocks({ root, params, signal, status }) {
   const body = h("div", { class: "data" });
-  root.append(form("locks", params, [{ name: "prefix", label: "Lock", hint: "its name, or the start of it" }], "Search"), body);
+  root.append(form("locks", params, [{ name: "prefix", label: "Lock", hint: "its name, or the start of it", exact: true }], "Search"), body);
   const lock = params.get("name");
   if (lock) {
     const feed = new Feed(() => loadLock(lock, signal), signal);

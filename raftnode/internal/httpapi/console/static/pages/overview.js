@@ -57,7 +57,10 @@ function verdict(status, shedding) {
   const problems = [...(s.problems ?? [])];
   if (seconds(s.hold?.waited) > slowRemovalSeconds) problems.push(`removals are waiting for ${s.hold?.server ?? "read leases to expire"}`);
   if (shedding) problems.push(`${serverName} is rejecting calls as overloaded`);
-  if (problems.length > 0) return [s.healthy ? "warn" : "bad", s.healthy ? "Degraded" : "Unhealthy", sentence(problems.join("; "))];
+  if (problems.length > 0) {
+    const detail = `${sentence(problems.join("; "))} The leader is ${s.leader}.`;
+    return s.healthy ? ["warn", "Degraded", detail] : ["bad", "Unhealthy", detail];
+  }
   if (s.warnings) return ["warn", "Needs attention", `The servers are healthy, but the cluster has ${plural(s.warnings.length, "warning")}.`];
   return ["good", "Healthy", `${s.leader} leads ${plural(s.servers.length, "server")}, and none has a problem.`];
 }
@@ -69,7 +72,7 @@ const warningPages = new Map([["KIND_WITHOUT_MEMBERS", "kinds"], ["FAILING_REQUE
 function warnings(s) {
   const items = s.warnings?.map(({ code, message, kind }) => {
     const page = warningPages.get(code);
-    return h("li", {}, message.startsWith("berth ") ? `${message}.` : sentence(message), page && [" ", h("a", { href: href(kind && page === "kinds" ? "kind" : page, { name: kind }) }, "Details")]);
+    return h("li", {}, sentence(message), page && [" ", h("a", { href: href(kind && page === "kinds" ? "kind" : page, { name: kind }) }, "Details")]);
   });
   return items && card("Warnings", h("ul", { class: "warnings" }, items));
 }
@@ -124,8 +127,17 @@ function serverTable(list, from) {
 
 /** @param {Status} s */
 function servers(s) {
-  const recovery = s.generation !== undefined && ` Generation ${s.generation}. ${s.lastBackup ? `Last backup ${age(s.lastBackup)} ago.` : "No backup."}`;
+  const recovery = s.generation !== undefined && ` Generation ${s.generation}. ${backupText(s)}`;
   return card("Servers", serverTable(s.servers, "From the leader"), note("Cluster ", userText(s.cluster), `, term ${s.term}.`, recovery, featureLevel(s)));
+}
+
+/**
+ * Describes the last backup as berth status does. Only the server that sent a backup knows of it.
+ * @param {Status} s
+ */
+function backupText(s) {
+  if (s.lastBackup) return `Last backup ${age(s.lastBackup)} ago.`;
+  return s.servers.every((x) => x.reachable) ? "No backup." : "Last backup unknown.";
 }
 
 /**
@@ -149,5 +161,5 @@ function callers({ busiestCallers: list }) {
     ["Method", (x) => x.method],
     ["Requests per second", (x) => x.perSecond.toFixed(1), "number"],
   ];
-  return list && card("Busiest callers", table("Busiest callers", columns, list), note("On all servers, in the past minute."));
+  return list && card("Busiest callers", table("Busiest callers", columns, list), note("On the reachable servers, in the past minute."));
 }
