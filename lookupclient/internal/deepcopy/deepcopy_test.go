@@ -59,3 +59,30 @@ func TestOf_EmbeddedMessage(t *testing.T) {
 		t.Errorf("got %v and the copy %v, want 1s and 2s", original, c)
 	}
 }
+
+func TestOf_ReferencesToOneAddress(t *testing.T) {
+	type named *int
+	type references struct {
+		Named   [2]named
+		Pointer [2]*int
+		Short   [2][]int
+		Long    [2][]int
+		Many    []*int
+	}
+	numbers := []int{1, 2}
+	p := &numbers[0]
+	original := references{[2]named{p, p}, [2]*int{p, p}, [2][]int{numbers[:1], numbers[:1]}, [2][]int{numbers, numbers}, nil}
+	for range 100 { // enough to replace the map of copies
+		original.Many = append(original.Many, p)
+	}
+	c := Of(original)
+	if !reflect.DeepEqual(c, original) {
+		t.Fatalf("got %+v, want %+v", c, original)
+	}
+	pairs := [][2]*int{{c.Named[0], c.Named[1]}, c.Pointer, {&c.Short[0][0], &c.Short[1][0]}, {&c.Long[0][0], &c.Long[1][0]}, {c.Pointer[0], c.Many[99]}}
+	for i, pair := range pairs {
+		if pair[0] != pair[1] || pair[0] == p {
+			t.Errorf("pair %d: got %v, want twice the same copy of %p", i, pair, p)
+		}
+	}
+}
