@@ -45,8 +45,9 @@ func (a *Activation) WakeBy(ctx context.Context, t time.Time) error {
 // and each WakeBy of this activation calls the cluster. The errors are those of WakeBy.
 //
 // After [State.Batch], EndAlarm does nothing if a request has called WakeBy in the meantime.
+// Nor does it while the identity has a job or a pending message.
 func (a *Activation) EndAlarm(ctx context.Context) error {
-	if a.hasWakeSinceYield() {
+	if a.hasWakeSinceYield() || a.needsAlarmForJobs() {
 		return nil
 	}
 	a.alarmBound.Disable()
@@ -121,6 +122,15 @@ func (a *Activation) callAlarm(ctx context.Context) (nextMs int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, a.kind.AlarmTimeout)
 	defer cancel()
 	next, err := a.kind.Alarm(ctx, a)
+	if err != nil {
+		return 0, err
+	}
+	return a.nextAlarmMillis(next)
+}
+
+// nextAlarmMillis returns the time for the alarm, or zero. deadline is the application's, and may be zero.
+func (a *Activation) nextAlarmMillis(deadline time.Time) (int64, error) {
+	next, err := a.withJobsAlarm(deadline)
 	if err != nil || next.IsZero() {
 		return 0, err
 	}

@@ -23,6 +23,7 @@ type activationHost struct {
 	endedEpochs *atomic.Uint64       // see leaderLookup
 
 	alarms      alarmSetter
+	jobs        *memberJobs // nil if no kind has jobs
 	deadlocks   *deadlock.Reporter
 	callTimeout time.Duration // Config.Timeout
 
@@ -49,6 +50,7 @@ func newActivationHost(m *Member, alarms alarmSetter) *activationHost {
 		isConnected: func() bool { return m.State().Server != "" },
 		endedEpochs: &m.endedEpochs,
 		alarms:      alarms,
+		jobs:        m.jobs,
 		deadlocks:   m.deadlocks,
 		callTimeout: conn.config.Timeout,
 		warnings:    conn.warnings,

@@ -36,6 +36,9 @@ type recency struct {
 // passivates reports whether the kind stops activations that are idle or too many.
 func (k *hostedKind) passivates() bool { return k.IdleTimeout != 0 || k.MaxResident != 0 }
 
+// stopsIdle reports whether the idle timeout applies now.
+func (k *Kind) stopsIdle() bool { return k.IdleTimeout != 0 && (k.KeepsIdle == nil || !k.KeepsIdle()) }
+
 // add starts to track an activation, if its kind has a limit that applies to it.
 func (r *recencyList) add(a *Activation) {
 	if a.Kept() || !a.kind.passivates() {
@@ -107,7 +110,7 @@ func (r *recencyList) untilExcess(k *Kind) time.Duration {
 	switch n := r.entries.Len(); {
 	case k.MaxResident != 0 && n > k.MaxResident:
 		return 0
-	case k.IdleTimeout == 0 || n == 0:
+	case n == 0 || !k.stopsIdle():
 		return sleepMax
 	}
 	now := time.Now()
@@ -130,7 +133,7 @@ func (r *recencyList) takeExcess(k *Kind, limit int, connected bool) (excess []*
 		x := e.Value.(*recency)
 		var cause error
 		switch unused := now.Sub(x.at); {
-		case connected && k.IdleTimeout != 0 && k.untilIdle(now, unused) <= 0:
+		case connected && k.stopsIdle() && k.untilIdle(now, unused) <= 0:
 			cause = ErrIdle
 		case k.MaxResident != 0 && r.entries.Len() > k.MaxResident && (x.used || unused >= firstRequestWait):
 			cause = ErrEvicted

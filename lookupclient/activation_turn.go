@@ -23,12 +23,14 @@ import (
 //	running  its change waits for a batch          yieldTurn           yielded
 //	running  earlier changes must return first     yieldToReady        ready
 //	running  the handler returns                   finish              finished
+//	running  it begins to watch the value          park                parked
+//	parked   its watch ends                        unpark              yielded
 //	yielded  another request has run its change    markReady           ready
 //	yielded  the one ahead returns or yields       finish, waitBehind  running
 //	ready    the one ahead returns or yields       finish, waitBehind  running
 //
 // A yielded or ready request also finishes if its handler has left the call to another goroutine, and
-// returns. A stop rejects neither. The queue has three parts:
+// returns. A stop rejects neither. A parked request is a subscriber. The queue has three parts:
 //
 //  1. The request that has the turn.
 //  2. The ready requests, whose changes have run, in the order of those changes.
@@ -42,6 +44,7 @@ type turnState struct {
 
 	keepsTurn      bool // it yields only to ready requests
 	isReady        bool // its change has run, and it waits to return from Batch
+	isParked       bool // it is inside State.Watch
 	hasYielded     bool
 	wakesAtYield   uint32 // requestGate.wakes when it first did
 	stopExtensions uint8
@@ -80,7 +83,7 @@ func (g *requestGate) inUse() bool {
 }
 
 func (g *requestGate) add(r *request) {
-	if r.mode == modeSubscriber {
+	if r.mode == modeSubscriber || r.isParked {
 		g.subscribers.add(r)
 		return
 	}
@@ -89,7 +92,7 @@ func (g *requestGate) add(r *request) {
 }
 
 func (g *requestGate) remove(r *request) {
-	if r.mode == modeSubscriber {
+	if r.mode == modeSubscriber || r.isParked {
 		g.subscribers.remove(r)
 		return
 	}
@@ -276,15 +279,55 @@ func (a *Activation) waitBehind(r, ahead *request) {
 	}
 	turn := make(chan struct{})
 	r.turn = turn
-	if !r.hasYielded {
-		r.hasYielded = true
-		r.wakesAtYield = a.gate.wakes
-	}
+	a.recordYield(r)
 	a.gate.calls.moveBehind(r, ahead)
 	a.gate.calls.first.wake()
 	a.mu.Unlock()
 	<-turn
 	a.mu.Lock()
+}
+
+// recordYield records that other requests may run before r continues. The caller holds the mutex.
+func (a *Activation) recordYield(r *request) {
+	if !r.hasYielded {
+		r.hasYielded = true
+		r.wakesAtYield = a.gate.wakes
+	}
+}
+
+// park makes r, which has the turn, a subscriber until unpark.
+func (a *Activation) park(r *request) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.gate.calls.first != r { // the handler has left the call to another goroutine, and has returned
+		return
+	}
+	a.recordYield(r)
+	a.gate.remove(r)
+	r.isParked = true
+	a.gate.add(r)
+	if next := a.gate.calls.first; next != nil {
+		next.wake()
+	}
+}
+
+// unpark waits until a parked request has the turn again, or its handler has returned.
+func (a *Activation) unpark(r *request) {
+	a.mu.Lock()
+	if hasReturned := r.next == nil; hasReturned || !r.isParked {
+		a.mu.Unlock()
+		return
+	}
+	a.gate.remove(r)
+	r.isParked = false
+	turn := make(chan struct{})
+	r.turn = turn
+	a.gate.add(r)
+	if a.gate.calls.first == r {
+		r.wake()
+	}
+	a.mu.Unlock()
+	<-turn
 }
 
 // markReady gives the next turns to the requests whose changes have just run, in that order.

@@ -16,6 +16,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
 	"github.com/berth/berth/lookupclient/internal/deadlock"
+	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
@@ -94,6 +95,8 @@ type MemberConfig struct {
 	RunDir string
 	// Now replaces [BootClock] in tests. It returns the time since an arbitrary fixed point.
 	Now func() time.Duration
+
+	deliver jobhook.Deliver // nil unless a service.Service runs the member
 }
 
 func (c *MemberConfig) description() placement.Member {
@@ -147,6 +150,7 @@ type Member struct {
 	endedEpochs        atomic.Uint64           // counts acknowledged reports that end an epoch; see leaderLookup
 	busy               busiest.Keys            // counts the calls of Do
 	deadlocks          *deadlock.Reporter
+	jobs               *memberJobs // nil if no kind has jobs
 
 	mu          sync.Mutex
 	state       MemberState       // as the loop last published it
@@ -205,6 +209,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	}
 	x.ctx, x.cancel = context.WithCancelCause(ctxlog.With(context.Background(), c.loggerOrDefault))
 	x.deadlocks = deadlock.NewReporter(x.ctx, apiv1.NewMembersClient(c.conn))
+	x.jobs = newMemberJobs(x)
 	x.loop = newMemberLoop(x)
 	x.table = newActivationTable(newActivationHost(x, x.loop.alarms), config.Kinds, x.loop.send)
 	if config.HandOver != 0 {
@@ -289,6 +294,9 @@ func (m *Member) Err() error {
 // through [Activation.Stop] or [Kind.IdleTimeout], or until Linger has passed. If ctx has a deadline,
 // this wait ends early enough to stop the rest. [Member.EndLinger] ends it immediately. Within the
 // same limits, Leave then waits for the streams that the member's HTTP routers relay.
+//
+// If a [State] has jobs, the member then cordons itself, and keeps serving until its running jobs have
+// finished, for up to 9.5s. A key moves instead of starting another. A deadline and EndLinger end that too.
 //
 // With [MemberConfig.HandOver], the member then moves its busy identities ahead of their requests. A
 // deadline and EndLinger end that in the same way. Leave logs how many it has moved, and why it ended.

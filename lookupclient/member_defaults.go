@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"time"
@@ -36,6 +37,10 @@ func (k *Kind) applyDefaults() {
 	// With MaxResident, the program has chosen how to limit its memory.
 	if k.isStored() && k.IdleTimeout == 0 && k.MaxResident == 0 {
 		k.IdleTimeout, k.hasDefaultIdleTimeout = defaultIdleTimeout, true
+	}
+	if k.hasJobs() && k.Alarm == nil { // callAlarm adds the time of the jobs
+		k.Alarm = func(context.Context, *Activation) (time.Time, error) { return time.Time{}, nil }
+		k.NoAlarmOnLoad = true
 	}
 	k.HandlerTimeout = zeroIfNever(k.HandlerTimeout)
 	k.IdleTimeout = zeroIfNever(k.IdleTimeout)

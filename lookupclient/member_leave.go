@@ -137,6 +137,7 @@ type linger struct {
 	stream    *leaderdial.Stream
 	cordoned  bool // the cluster has acknowledged Cordon
 	warned    bool
+	jobs      jobDrain
 }
 
 func newLinger(x *leaveOp, limit time.Duration, kinds map[string]Kind) *linger {
@@ -175,6 +176,11 @@ func (l *memberLoop) isLingerInterrupted() bool {
 func (l *memberLoop) lingerStep() {
 	g, now := l.linger, time.Now()
 	hasPassed := !now.Before(g.until)
+	if hasPassed && l.awaitsJobs(now) {
+		g.until = now // the hand-over's time begins afterwards
+		l.requestCordon(now)
+		return
+	}
 	if hasPassed && l.handOver != nil {
 		l.handOverStep(now)
 		return

@@ -9,12 +9,13 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/berth/berth/internal/busiest"
+	"github.com/berth/berth/lookupclient/jobs"
 )
 
 // kindMetrics records the metrics of one kind on one member. A nil *kindMetrics records nothing.
 type kindMetrics struct {
 	activations, subscribers metric.Int64UpDownCounter
-	starts, stops            metric.Int64Counter
+	starts, stops, attempts  metric.Int64Counter
 	queue, handlers          metric.Float64Histogram
 
 	member, kind attribute.KeyValue
@@ -40,6 +41,9 @@ func (c *clientMetrics) observeMember(m *Member) error {
 		stops: b.counter("berth.member.stops", "{activation}",
 			"Confirmed activations that have stopped. Attributes: member, kind, "+
 				"cause (requested, leaving, idle, evicted, stopped, crashed, lease_lost, not_owner or closed)."),
+		attempts: b.counter("berth.member.job.attempts", "{attempt}",
+			"Attempts to run a job or to deliver a message. "+
+				"Attributes: kind, name, result (done, aborted, failed, waiting or stuck)."),
 		queue: b.durations("berth.member.queue.duration",
 			"Time that a request waited for its activation to admit or reject it. "+
 				"Attributes: member, kind, outcome (ok, busy or gone)."),
@@ -95,6 +99,14 @@ func (k *kindMetrics) stopped(a *Activation) {
 	if k != nil && a.wasConfirmed() {
 		k.activations.Add(context.Background(), -1, k.plain)
 		k.stops.Add(context.Background(), 1, withAttributes(k.member, k.kind, attrCause.String(stopLabel(a))))
+	}
+}
+
+// attempted records the end of an attempt of a job or a message.
+func (k *kindMetrics) attempted(a jobs.Attempt) {
+	if k != nil {
+		name, result := attribute.String("name", a.Name), attribute.String("result", string(a.Result))
+		k.attempts.Add(context.Background(), 1, withAttributes(k.kind, name, result))
 	}
 }
 

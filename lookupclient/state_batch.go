@@ -42,6 +42,10 @@ import (
 // A batch ends with [Kind.MaxQueued] changes, or once their copies of the value take 32 MiB. A change
 // that has not run within [Kind.QueueTimeout] fails with ErrNotWritten.
 func (s *State[T]) Batch(ctx context.Context, a *Activation, change func(v *T) error) (T, error) {
+	return s.batch(ctx, a, func(v *T, h *header) (*header, error) { return h, change(v) })
+}
+
+func (s *State[T]) batch(ctx context.Context, a *Activation, change rowEdit[T]) (T, error) {
 	var zero T
 	cell, err := s.cellOf(a)
 	if err != nil {
@@ -52,14 +56,14 @@ func (s *State[T]) Batch(ctx context.Context, a *Activation, change func(v *T) e
 		return zero, outsideTurnError(a)
 	}
 	if r == nil {
-		return s.Update(ctx, a, change)
+		return s.update(ctx, a, change)
 	}
 	return cell.runInBatch(ctx, r, change)
 }
 
 // runInBatch queues the change of r, which has the turn, and returns its result in the turn in which
 // r continues. If no other request has run the change by the time r has the turn, r runs the batch.
-func (c *stateCell[T]) runInBatch(ctx context.Context, r *request, change func(v *T) error) (zero T, _ error) {
+func (c *stateCell[T]) runInBatch(ctx context.Context, r *request, change rowEdit[T]) (zero T, _ error) {
 	a := r.activation
 	yields := !a.keepsTurn(r)
 	if r.isNested() {
@@ -95,11 +99,12 @@ func (c *stateCell[T]) runInBatch(ctx context.Context, r *request, change func(v
 // batchedChange is one call of Batch.
 type batchedChange[T any] struct {
 	request  *request
-	apply    func(*T) error
+	apply    rowEdit[T]
 	queuedAt time.Time
 
 	done     chan struct{} // closed when the fields below are final
 	value    T
+	header   *header // after the change
 	err      error
 	panicked any
 }

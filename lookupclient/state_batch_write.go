@@ -112,6 +112,14 @@ func (b *batch[T]) latest() (v T, _ error) {
 	return *stored, b.activation.Check()
 }
 
+// latestHeader returns the header for the next change.
+func (b *batch[T]) latestHeader() *header {
+	if b.last != nil {
+		return b.last.header
+	}
+	return b.cell.storedHeader()
+}
+
 // call runs a change. A panic is kept for its own caller, whose middleware may recover it.
 func (b *batch[T]) call(c *batchedChange[T], v *T) {
 	defer func() {
@@ -126,7 +134,7 @@ func (b *batch[T]) call(c *batchedChange[T], v *T) {
 	defer timeout.stop()
 	b.runner.actsFor.Store(c.request)
 	defer b.runner.actsFor.Store(nil)
-	c.err = c.apply(v)
+	c.header, c.err = c.apply(v, b.latestHeader())
 }
 
 // preview returns the value that a write would keep, so that each change gets the value that it would
@@ -150,7 +158,7 @@ func (b *batch[T]) write(ctx context.Context) (err error) {
 	}
 	err = fmt.Errorf("write %v: %w: Write has panicked", b.activation.Identity, ErrOutcomeUnknown)
 	defer func() { b.finish(err) }()
-	b.last.value, err = b.cell.commit(ctx, b.activation, b.written, true)
+	b.last.value, err = b.cell.commit(ctx, b.activation, b.written, b.last.header, true)
 	return err
 }
 

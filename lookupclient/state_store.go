@@ -7,12 +7,14 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/lookupclient/internal/roundtrip"
 	"github.com/berth/berth/placement"
 )
 
 // Store holds the values of a [State], and reports what it has stored. Package sqlstate provides one.
 // To trace or alter its calls, embed it in your own type, and assign that to [State.Store].
+// Pass on each call's context, or one derived from it: it carries the row's jobs and messages.
 type Store[T any] interface {
 	// Claim follows the rules of [State.Claim].
 	Claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (T, error)
@@ -36,6 +38,8 @@ type anyState interface {
 	storeID() string
 	// storeCheck returns nil if the State has no Store.
 	storeCheck() func(context.Context) error
+	hasJobs() bool
+	setNextRow(jobhook.NextRow)
 }
 
 // wrapperRemedy is for a program that expects functions in a State of package sqlstate.
@@ -49,6 +53,10 @@ func (s *State[T]) validate() error {
 		return errors.New("the State has both a Store and Claim or Write; " + wrapperRemedy)
 	case s.Store == nil && (s.Claim == nil || s.Write == nil):
 		return errors.New("the State needs a Store, or both Claim and Write; " + wrapperRemedy)
+	case s.hasJobs() && s.Store == nil:
+		return errHeaderIgnored
+	case s.hasJobs() && s.handlers.err != nil:
+		return s.handlers.err
 	}
 	return checkRange("WriteTimeout", s.WriteTimeout, kindTimeoutMin, time.Hour)
 }
@@ -60,6 +68,10 @@ func (s *State[T]) store() Store[T] {
 	}
 	return funcStore[T]{s}
 }
+
+func (s *State[T]) hasJobs() bool { return s.handlers != nil }
+
+func (s *State[T]) setNextRow(next jobhook.NextRow) { s.nextRow = next }
 
 func (s *State[T]) storeID() string { return s.store().ID() }
 

@@ -9,6 +9,7 @@ import (
 
 func init() {
 	servicehook.RunOn = runOn
+	servicehook.Validate = func(service any) error { return service.(*Service).validate() }
 	servicehook.ProbeOf = func(service any) healthcheck.Probe { return service.(*Service).probePeer }
 }
 

@@ -71,6 +71,7 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 	memberConfig.HandOver = s.handOver()
 	memberConfig.Address = cmp.Or(memberConfig.Address, ports.peer.listener.Addr().String())
 	memberConfig.Name = cmp.Or(memberConfig.Name, defaultName(memberConfig.Address))
+	s.post = s.openPost(client, &memberConfig)
 	if err := s.join(running, s.newRouter(client, trust), memberConfig); err != nil {
 		return err
 	}
@@ -142,6 +143,11 @@ func (s *Service) serveRequests(running context.Context, p *ports, trust *peertl
 	serve := func(at *port, handler http.Handler) {
 		if s.Handler != nil || s.OnArrival != nil {
 			handler = keepServerWriter(handler)
+		}
+		if at == p.peer {
+			handler = s.serveDeliveries(trust, handler)
+		} else {
+			handler = refuseDeliveries(handler)
 		}
 		if at == p.peer && monitor != nil {
 			handler = serveProbes(at.server, monitor, handler)

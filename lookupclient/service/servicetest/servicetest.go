@@ -4,7 +4,7 @@
 //	shop := servicetest.Start(t, cluster, "shop-1", newService(db))
 //	resp, err := http.Post(shop.URL+"/carts/42", "application/json", item)
 //
-// The service listens on loopback, so it cannot run in virtual time. Give each test an empty database
+// That service listens on loopback. For virtual time, use [StartInMemory]. Give each test an empty database
 // or table: its cluster starts with small epochs, which the rows of an earlier test reject as stale.
 package servicetest
 
@@ -28,6 +28,8 @@ type Process struct {
 	URL string
 	// AdminURL is the base URL of AdminListen.
 	AdminURL string
+	// Client reaches both URLs. After Start, it is [http.DefaultClient].
+	Client *http.Client
 
 	stop func()
 }
@@ -39,12 +41,20 @@ type Process struct {
 // files, the member's name, RunDir and ShutdownDelay. By default, the service logs to the test.
 func Start(t testing.TB, cluster *lookuptest.Cluster, name string, s *service.Service) *Process {
 	t.Helper()
+	chooseAddresses(t, s)
 	adaptSettings(t, cluster, name, s)
 	p := newProcess(s) // before Run, in which the Server may get a TLSConfig for HTTP/2
+	p.run(t, name, s, s.Run)
+	return p
+}
+
+// run calls serve until the process stops, and waits until s has joined.
+func (p *Process) run(t testing.TB, name string, s *service.Service, serve func(context.Context) error) {
+	t.Helper()
 	joined := notifyOfJoin(s)
 	ctx, cancel := context.WithCancel(context.Background())
 	result := make(chan error, 1)
-	go func() { result <- s.Run(ctx) }()
+	go func() { result <- serve(ctx) }()
 	select {
 	case <-joined:
 	case err := <-result:
@@ -59,14 +69,13 @@ func Start(t testing.TB, cluster *lookuptest.Cluster, name string, s *service.Se
 		}
 	})
 	t.Cleanup(p.Stop)
-	return p
 }
 
 // Stop shuts the service down gracefully, as SIGTERM does, and waits until it has stopped.
 func (p *Process) Stop() { p.stop() }
 
 func newProcess(s *service.Service) *Process {
-	p := &Process{URL: "http://" + s.Listen, AdminURL: "http://" + s.AdminListen}
+	p := &Process{URL: "http://" + s.Listen, AdminURL: "http://" + s.AdminListen, Client: http.DefaultClient}
 	servesHTTPS := s.Server != nil && s.Server.TLSConfig != nil
 	if needsCertificate := s.Trust != nil && s.PeerListen == ""; servesHTTPS || needsCertificate {
 		p.URL = "https://" + s.Listen
@@ -74,7 +83,7 @@ func newProcess(s *service.Service) *Process {
 	return p
 }
 
-func adaptSettings(t testing.TB, cluster *lookuptest.Cluster, name string, s *service.Service) {
+func chooseAddresses(t testing.TB, s *service.Service) {
 	s.Listen = freeport.Address(t)
 	s.AdminListen = freeport.Address(t)
 	// An empty address may come from a variable that the test lacks. But with Trust, it means that all
@@ -82,6 +91,9 @@ func adaptSettings(t testing.TB, cluster *lookuptest.Cluster, name string, s *se
 	if s.PeerListen != "" || s.Trust == nil {
 		s.PeerListen = freeport.Address(t)
 	}
+}
+
+func adaptSettings(t testing.TB, cluster *lookuptest.Cluster, name string, s *service.Service) {
 	s.ShutdownDelay = lookupclient.Never
 
 	s.Member.Name = placement.MemberID(name)

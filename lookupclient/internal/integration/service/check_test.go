@@ -22,6 +22,7 @@ import (
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/lookupclient/internal/servicehook"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/lookupclient/prommetrics"
@@ -59,11 +60,17 @@ func TestHealthCheck_SickProcessForwards(t *testing.T) {
 	sick.MaxInFlight = 10
 	sick.Host("broken", lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error { return io.EOF }})
 	sick.Handle("/broken/{key}", "broken", nil)
+	chats := &lookupclient.State[int]{Store: unknownJobStore{}}
+	chats.EnableJobs()
+	sick.Host("chat", chats.Kind(lookupclient.Kind{}))
+	sick.Handle("/chats/{key}", "chat", func(http.ResponseWriter, *http.Request, *lookupclient.Activation) {})
 	url, _ := start(t, sick)
 	admin := "http://" + sick.AdminListen
 	for key := range 5 {
 		expect(t, nil, fmt.Sprint(url, "/carts/", key), "sick")
 	}
+	expect(t, nil, url+"/chats/1", "")
+	awaitBody(t, admin+"/metrics", `berth_member_job_attempts_total\{.*kind="chat".*name="unknown".*result="stuck"`)
 	start(t, newService(cluster, "other"))
 
 	down.Store(true)
@@ -89,6 +96,25 @@ func TestHealthCheck_SickProcessForwards(t *testing.T) {
 	awaitBody(t, admin+"/metrics", `berth_client_router_errors_total\{.*status="503"\} 1\n`)
 	wantMonitoredMetrics(t, admin+"/metrics")
 }
+
+// unknownJobStore gives each key a job that has long waited for a release with its name.
+type unknownJobStore struct{ lookupclient.Store[int] }
+
+func (unknownJobStore) ID() string { return "" }
+
+func (unknownJobStore) Claim(ctx context.Context, _ placement.Identity, _ placement.Epoch) (int, error) {
+	header := jobhook.HeaderOf(ctx)
+	header.JSON = `{"jobs":[{"t":"1-a","name":"unknown","at":1}],"receipts":[],"floor":0}`
+	header.IsHandled.Store(true)
+	return 0, nil
+}
+
+func (unknownJobStore) Write(ctx context.Context, _ placement.Identity, _ placement.Epoch, v int) (int, error) {
+	jobhook.HeaderOf(ctx).IsHandled.Store(true)
+	return v, nil
+}
+
+func (unknownJobStore) Preview(v int) (int, int, error) { return v, 1, nil }
 
 // wantMonitoredMetrics checks that a process exports the metrics of the shipped alerts and dashboard.
 func wantMonitoredMetrics(t *testing.T, url string) {

@@ -1,0 +1,195 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// send stores some messages from chat.
+func (w *world) send(to string, count int) {
+	w.Helper()
+	w.change(chat, func(r *row) {
+		for range count {
+			r.send(to, 0)
+		}
+	})
+}
+
+// countDeliveries passes each delivery to deliver.
+func (w *world) countDeliveries(deliver func(context.Context, Delivery) (Ack, error)) *atomic.Int64 {
+	count := new(atomic.Int64)
+	w.deliver = func(ctx context.Context, d Delivery) (Ack, error) {
+		if count.Add(1) > 100 { // or time would never pass
+			<-ctx.Done()
+			return Ack{}, ctx.Err()
+		}
+		return deliver(ctx, d)
+	}
+	return count
+}
+
+func TestMessage_LeavesOnlyFloor(t *testing.T) {
+	runWorld(t, func(w *world) {
+		deliveries, stamp := w.countDeliveries(w.arrive), time.Now().UnixMilli()
+		w.send(wallet, deliveryMax+1)
+		want(w, "deliveries", deliveries.Load(), 2)
+		want(w, "observed", len(w.observed(Done)), deliveryMax+1)
+		pass(forgetDelay - time.Millisecond)
+		want(w, "receipts", len(w.row(wallet).header.Receipts), deliveryMax+1)
+		w.send(wallet, 1)
+		pass(time.Millisecond)
+		want(w, "receipts after the first are due", len(w.row(wallet).header.Receipts), 1)
+		want(w, "floor", w.row(wallet).header.Floor, stamp)
+		pass(forgetDelay)
+		sender := w.row(chat).header
+		want(w, "the sender's header is empty", sender.IsEmpty(), true)
+		w.checkOrder(wallet)
+	})
+}
+
+func (w *world) checkOrder(receiver string) {
+	w.Helper()
+	sent := slices.DeleteFunc(slices.Clone(w.row(chat).sent), func(e Entry) bool { return e.To != receiver })
+	isSame := func(e Entry, d Delivery) bool { return e.Token == d.Messages[0].Token }
+	want(w, "has each message once, in order", slices.EqualFunc(sent, w.row(receiver).received, isSame), true)
+}
+
+func TestMessage_FailureHoldsUpOnlyItsRoute(t *testing.T) {
+	runWorld(t, func(w *world) {
+		var isFixed atomic.Bool
+		w.message = func(r *row, _ string, e Entry) error {
+			if e.To == wallet && len(r.received) == 1 && !isFixed.Load() {
+				return errHandler
+			}
+			return nil
+		}
+		w.send(wallet, 3)
+		pass(time.Minute)
+		failed, behind := w.row(chat).header.Entries[0], w.row(chat).header.Entries[1]
+		want(w, "stored error", failed.Error, errHandler.Error())
+		want(w, "has the long backoff", failed.Tries <= 7, true)
+		want(w, "time of the message behind it", behind.At, failed.At)
+
+		w.send(wallet, 1)
+		w.send("wallet/2", 1)
+		w.checkOrder("wallet/2")
+		want(w, "stored attempts after another message", w.firstEntry(chat).Tries, failed.Tries)
+		isFixed.Store(true)
+		pass(2 * time.Minute)
+		w.checkOrder(wallet)
+	})
+}
+
+func TestMessage_PassesSkewedFloor(t *testing.T) {
+	runWorld(t, func(w *world) {
+		w.countDeliveries(w.arrive)
+		w.change(wallet, func(r *row) { r.header.Floor = time.Now().Add(time.Hour).UnixMilli() })
+		w.send(wallet, 2)
+		w.checkOrder(wallet)
+	})
+}
+
+func TestMessage_PausesAfterBadReply(t *testing.T) {
+	for name, ack := range map[string]Ack{
+		"empty": {}, "too many": {Applied: 2}, "negative": {Applied: -1}, "low floor": {Floor: 1}, "failure of none": {Applied: 1, Failure: "x"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWorld(t, func(w *world) {
+				deliveries := w.countDeliveries(func(context.Context, Delivery) (Ack, error) { return ack, nil })
+				w.send(wallet, 1)
+				want(w, "deliveries", deliveries.Load(), 1)
+				want(w, "stored error", w.firstEntry(chat).Error, errInvalidAck.Error())
+			})
+		})
+	}
+}
+
+func TestMessage_SilentReceiverDelaysNoOtherKind(t *testing.T) {
+	runWorld(t, func(w *world) {
+		w.deliver = func(ctx context.Context, d Delivery) (Ack, error) {
+			if d.To != wallet {
+				<-ctx.Done()
+			}
+			return w.arrive(ctx, d)
+		}
+		for i := range RunningMax + 1 {
+			w.send(fmt.Sprint("silent/", i), 1)
+		}
+		w.send(wallet, 1)
+		w.checkOrder(wallet)
+		pass(deliveryTimeout)
+		want(w, "timeouts", len(w.observed(Failed)), RunningMax)
+	})
+}
+
+// The report of its removal is lost, as when the State's process exits.
+func TestMessage_GoneFromRowIsDropped(t *testing.T) {
+	runWorld(t, func(w *world) {
+		deliveries := w.countDeliveries(w.arrive)
+		w.change(chat, func(*row) {})
+		w.owner(chat).queue.Report(Report{Put: []Entry{{Token: "1-gone", To: wallet, At: 1, Stamp: 1, Sent: true}}})
+		pass(time.Minute)
+		want(w, "deliveries", deliveries.Load(), 1)
+	})
+}
+
+func TestMessage_ReportsFailedWrite(t *testing.T) {
+	runWorld(t, func(w *world) {
+		w.deliver = func(context.Context, Delivery) (Ack, error) {
+			w.isDown.Store(true)
+			return Ack{Applied: 1}, nil
+		}
+		w.send(wallet, 1)
+		want(w, "failures", len(w.observed(Failed)), 1)
+		want(w, "successes", len(w.observed(Done)), 0)
+	})
+}
+
+func TestHeader_Receive(t *testing.T) {
+	messages := []Entry{{Token: "a", Stamp: 10}, {Token: "b", Stamp: 20}}
+	for name, test := range map[string]struct {
+		header   Header
+		isForget bool
+		ack      Ack
+		applied  string
+		floor    int64
+	}{
+		"new":                    {ack: Ack{Applied: 2}, applied: "ab"},
+		"receipt":                {header: Header{Receipts: []string{"a"}}, ack: Ack{Applied: 2}, applied: "b"},
+		"receipt below floor":    {header: Header{Receipts: []string{"a"}, Floor: 15}, ack: Ack{Applied: 2}, applied: "b", floor: 15},
+		"at floor":               {header: Header{Floor: 10}, ack: Ack{Floor: 10}, floor: 10},
+		"forget":                 {header: Header{Receipts: []string{"a"}}, isForget: true, ack: Ack{Applied: 2}, floor: 20},
+		"forget keeps the floor": {header: Header{Floor: 30}, isForget: true, ack: Ack{Applied: 2}, floor: 30},
+		"full": {
+			header: Header{Receipts: make([]string, ReceiptsMax-1)},
+			ack:    Ack{Applied: 1, Failure: "wallet/1 already has 20000 receipts"}, applied: "a",
+		},
+	} {
+		applied, h, before := "", test.header, fmt.Sprint(test.header)
+		ack := h.Receive(Delivery{To: wallet, IsForget: test.isForget, Messages: messages}, func(m Entry) error {
+			applied += m.Token
+			return nil
+		})
+		want(t, name+": ack", ack, test.ack)
+		want(t, name+": applied", applied, test.applied)
+		want(t, name+": floor", h.Floor, test.floor)
+		want(t, name+": the snapshot is unchanged", fmt.Sprint(test.header) == before, true)
+	}
+}
+
+func TestHeader_Amend(t *testing.T) {
+	h := Header{Entries: []Entry{
+		{Token: "a", Args: json.RawMessage("1"), Tries: 2, Error: "x", Stamp: 9},
+		{Token: "b"},
+		{Token: "c", At: 5, Tries: 2, Error: "x"},
+	}}
+	h.Amend([]Amendment{{Token: "a", Sent: true, At: 7, Stamp: 8}, {Token: "b", Remove: true}, {Token: "c", Tries: 3}, {Token: "gone", At: 1}})
+	got, _ := json.Marshal(h.Entries)
+	want(t, "entries", string(got), `[{"t":"a","name":"","at":7,"stamp":9,"sent":true},{"t":"c","name":"","at":5,"tries":3,"error":"x"}]`)
+	want(t, "a header with only a floor is empty", (&Header{Floor: 1}).IsEmpty(), false)
+}

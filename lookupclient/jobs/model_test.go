@@ -1,0 +1,358 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/placement"
+)
+
+// This file has a model of a store, its database and the network, which runs in virtual time.
+
+// row is what the database has for a key. Its value is a ledger, so the rows alone show what was committed.
+type row struct {
+	epoch   placement.Epoch
+	version int
+	header  Header
+
+	scheduled, canceled, results []string // tokens
+	sent                         []Entry
+	received                     []Delivery // each with one message
+}
+
+// clip makes a copy of a row safe for append.
+func (r row) clip() row {
+	r.header.Entries = slices.Clip(r.header.Entries)
+	r.scheduled, r.canceled, r.results = slices.Clip(r.scheduled), slices.Clip(r.canceled), slices.Clip(r.results)
+	r.sent, r.received = slices.Clip(r.sent), slices.Clip(r.received)
+	return r
+}
+
+func (r *row) schedule(name string, in time.Duration) (token string) {
+	e := Entry{Token: NewToken(r.epoch), Name: name, At: time.Now().Add(in).UnixMilli()}
+	r.header.Entries, r.scheduled = append(r.header.Entries, e), append(r.scheduled, e.Token)
+	return e.Token
+}
+
+// send adds a message whose sender's clock is wrong by skew.
+func (r *row) send(to string, skew time.Duration) {
+	e := Entry{Token: NewToken(r.epoch), Name: "note", To: to, At: time.Now().UnixMilli(), Stamp: time.Now().Add(skew).UnixMilli()}
+	r.header.Entries, r.sent = append(r.header.Entries, e), append(r.sent, e)
+}
+
+func (r *row) find(token string) (Entry, bool) {
+	i := slices.IndexFunc(r.header.Entries, func(e Entry) bool { return e.Token == token })
+	if i < 0 {
+		return Entry{}, false
+	}
+	return r.header.Entries[i], true
+}
+
+func (r *row) remove(token string) { r.header.Amend([]Amendment{{Token: token, Remove: true}}) }
+
+func (r *row) cancel(token string) {
+	r.remove(token)
+	r.canceled = append(r.canceled, token)
+}
+
+var (
+	errOutage  = errors.New("the connection has failed")
+	errHandler = &HandlerError{errors.New("the handler has thrown")}
+)
+
+// world has the database and the owners. Set its functions before the first change.
+type world struct {
+	*testing.T
+	runner *Runner
+
+	job      func(ctx context.Context, e Entry, attempt int) error
+	onResult func(*row) // the rest of a job's result
+	message  func(r *row, from string, e Entry) error
+	deliver  func(ctx context.Context, d Delivery) (Ack, error)
+
+	faultPercent atomic.Int64 // of each kind of fault
+	isDown       atomic.Bool  // the database
+
+	mu       sync.Mutex
+	random   *rand.Rand
+	rows     map[string]row
+	owners   map[string]*owner // the latest of each key
+	attempts []Attempt
+	moves    []time.Time // the argument of each Key.Move
+}
+
+func runWorld(t *testing.T, test func(*world)) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // for late writes and deliveries
+		w := &world{T: t, random: rand.New(rand.NewPCG(1, 1)), rows: map[string]row{}, owners: map[string]*owner{}}
+		w.job = func(context.Context, Entry, int) error { return nil }
+		w.onResult = func(*row) {}
+		w.message = func(*row, string, Entry) error { return nil }
+		w.deliver = w.arrive
+		w.runner = NewRunner(Config{
+			Deliver: func(ctx context.Context, d Delivery) (Ack, error) { return w.deliver(ctx, d) },
+			Observe: func(a Attempt) { w.locked(func() { w.attempts = append(w.attempts, a) }) },
+		})
+		test(w)
+	})
+}
+
+func (w *world) locked(f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f()
+}
+
+func (w *world) intN(n int) (i int) {
+	w.locked(func() { i = w.random.IntN(n) })
+	return i
+}
+
+func (w *world) upTo(limit time.Duration) time.Duration {
+	return time.Duration(w.intN(int(limit.Milliseconds()))) * time.Millisecond
+}
+
+func (w *world) fault() bool { return int64(w.intN(100)) < w.faultPercent.Load() }
+
+func (w *world) row(key string) (r row) {
+	w.locked(func() { r = w.rows[key] })
+	return r
+}
+
+// observed returns the attempts with a result.
+func (w *world) observed(result Result) (list []Attempt) {
+	w.locked(func() { list = slices.Clone(w.attempts) })
+	return slices.DeleteFunc(list, func(a Attempt) bool { return a.Result != result })
+}
+
+// commit stores a row, unless another write or a new owner has come first.
+func (w *world) commit(key string, r row) (ok bool) {
+	w.locked(func() {
+		if old := w.rows[key]; old.epoch == r.epoch && old.version+1 == r.version {
+			w.rows[key], ok = r, true
+		}
+	})
+	return ok
+}
+
+// arrive passes a delivery to the receiver's owner.
+func (w *world) arrive(ctx context.Context, d Delivery) (Ack, error) {
+	var ack Ack
+	err := w.owner(d.To).write(ctx, "", func(r *row) {
+		ack = r.header.Receive(d, func(e Entry) error {
+			if err := w.message(r, d.From, e); err != nil {
+				return err
+			}
+			r.received = append(r.received, Delivery{From: d.From, Messages: []Entry{e}})
+			return nil
+		})
+	})
+	return ack, err
+}
+
+// owner is an activation with its store. It implements [Key].
+type owner struct {
+	world *world
+	key   string
+	epoch placement.Epoch
+	queue *Queue
+	ctx   context.Context
+	stop  context.CancelFunc
+
+	turn chan struct{}
+	copy *row // nil until the next load; guarded by turn
+}
+
+// owner returns the latest owner of a key.
+func (w *world) owner(key string) *owner {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.owners[key] == nil {
+		w.owners[key] = w.newOwner(key, 1)
+	}
+	return w.owners[key]
+}
+
+// replace gives a key a new owner. The previous one goes on for frozenFor, as if it had missed that.
+func (w *world) replace(key string, frozenFor time.Duration) *owner {
+	old := w.owner(key)
+	time.AfterFunc(frozenFor, old.stop)
+	next := w.newOwner(key, old.epoch+1)
+	w.locked(func() { w.owners[key] = next })
+	return next
+}
+
+func (w *world) newOwner(key string, epoch placement.Epoch) *owner {
+	o := &owner{world: w, key: key, epoch: epoch, turn: make(chan struct{}, 1)}
+	o.ctx, o.stop = context.WithCancel(w.Context())
+	o.queue = w.runner.NewQueue(IdentityOf(key), epoch, o)
+	context.AfterFunc(o.ctx, o.queue.Close)
+	return o
+}
+
+// change stores a change, and returns once the runner has done all that needs no time.
+func (w *world) change(key string, change func(*row)) {
+	w.Helper()
+	if err := w.owner(key).write(w.Context(), "", change); err != nil {
+		w.Fatal(err)
+	}
+	synctest.Wait()
+}
+
+// alarm does what a store does for an alarm.
+func (o *owner) alarm() {
+	_ = o.inTurn(o.ctx, func() error {
+		o.queue.Report(Report{IsWhole: true, Put: o.copy.header.Entries})
+		return o.store("", func(*row) {})
+	})
+}
+
+// inTurn calls f with a copy of the row.
+func (o *owner) inTurn(ctx context.Context, f func() error) error {
+	o.turn <- struct{}{}
+	defer func() { <-o.turn }()
+	if err := errors.Join(ctx.Err(), o.ctx.Err()); err != nil {
+		return err
+	}
+	if o.copy == nil {
+		if err := o.load(); err != nil {
+			return err
+		}
+	}
+	return f()
+}
+
+func (o *owner) load() error {
+	w := o.world
+	var r row
+	w.locked(func() {
+		r = w.rows[o.key]
+		r.epoch = max(r.epoch, o.epoch)
+		w.rows[o.key] = r
+	})
+	if r.epoch != o.epoch || w.isDown.Load() {
+		return errOutage
+	}
+	o.copy = &r
+	o.queue.Report(Report{IsWhole: true, Put: r.header.Entries})
+	return nil
+}
+
+// write stores a change. finished is the token of the job whose result that is, if any.
+func (o *owner) write(ctx context.Context, finished string, change func(*row)) error {
+	return o.inTurn(ctx, func() error { return o.store(finished, change) })
+}
+
+func (o *owner) store(finished string, change func(*row)) error {
+	w, old, next := o.world, *o.copy, o.copy.clip()
+	change(&next)
+	next.version++
+	o.copy = nil
+	if w.faultPercent.Load() > 0 {
+		time.Sleep(w.upTo(30 * time.Millisecond))
+	}
+	switch {
+	case w.isDown.Load(), w.fault():
+		return errOutage
+	case w.fault():
+		time.AfterFunc(w.upTo(3*time.Second), func() { w.commit(o.key, next) })
+		return errOutage
+	case !w.commit(o.key, next), w.fault():
+		return errOutage
+	}
+	o.copy = &next
+	o.queue.Report(reportOf(old, next, finished))
+	return nil
+}
+
+func reportOf(old, next row, finished string) (report Report) {
+	before := map[string]Entry{}
+	for _, e := range old.header.Entries {
+		before[e.Token] = e
+	}
+	for _, e := range next.header.Entries {
+		if !reflect.DeepEqual(before[e.Token], e) {
+			report.Put = append(report.Put, e)
+		}
+		delete(before, e.Token)
+	}
+	delete(before, finished)
+	for token := range before {
+		report.Removed = append(report.Removed, token)
+	}
+	return report
+}
+
+func (o *owner) Hold(ctx context.Context, work func(context.Context) error) error {
+	if o.ctx.Err() != nil {
+		return o.ctx.Err()
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(o.ctx, cancel)()
+	return work(ctx)
+}
+
+func (o *owner) HasJob(name string) bool { return name != "unknown" }
+
+func (o *owner) Run(ctx context.Context, token string, attempt int) error {
+	var job Entry
+	var exists bool
+	err := o.inTurn(ctx, func() error {
+		job, exists = o.copy.find(token)
+		return nil
+	})
+	if err != nil || !exists {
+		return err
+	}
+	if err := o.world.job(ctx, job, attempt); err != nil {
+		return err
+	}
+	return o.write(ctx, token, func(r *row) {
+		if _, exists := r.find(token); exists {
+			r.remove(token)
+			r.results = append(r.results, token)
+			o.world.onResult(r)
+		}
+	})
+}
+
+func (o *owner) Amend(ctx context.Context, amendments []Amendment) error {
+	return o.write(ctx, "", func(r *row) { r.header.Amend(amendments) })
+}
+
+func (o *owner) Move(wakeAt time.Time) {
+	time.Sleep(10 * time.Millisecond) // for the alarm
+	o.world.locked(func() { o.world.moves = append(o.world.moves, wakeAt) })
+	o.stop()
+}
+
+// takes returns a job that needs some time.
+func takes(d time.Duration) func(context.Context, Entry, int) error {
+	return func(ctx context.Context, _ Entry, _ int) error {
+		ctxtime.Wait(ctx, d)
+		return ctx.Err()
+	}
+}
+
+func want[T comparable](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}
+
+// pass lets time pass, and waits for what is due at its end.
+func pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}

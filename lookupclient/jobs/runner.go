@@ -1,0 +1,155 @@
+package jobs
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/berth/berth/placement"
+)
+
+// RunningMax limits a process's running jobs of one kind and name, and its deliveries to one kind.
+const RunningMax = 256
+
+// Key is the store's side of one activation. Its methods may run concurrently.
+//
+// A method that loads or writes the row must pass that to [Queue.Report] before it returns.
+type Key interface {
+	// Hold calls work, and keeps the key from being idle meanwhile. It cancels work's context as soon as
+	// the key begins to stop. If the key has stopped, it returns an error instead.
+	Hold(ctx context.Context, work func(ctx context.Context) error) error
+	// HasJob reports whether this release has a job with that name. It must not block.
+	HasJob(name string) bool
+	// Run runs a job, and commits its result together with its removal. It returns nil if the row no longer
+	// has the token, and a [*HandlerError] if the application's function has failed. Once ctx is done, it
+	// returns promptly, and the attempt begins no further write.
+	Run(ctx context.Context, token string, attempt int) error
+	// Amend stores amendments with one write.
+	Amend(ctx context.Context, amendments []Amendment) error
+	// Move sets the key's alarm for a time, and stops the key.
+	Move(wakeAt time.Time)
+}
+
+// Result is how an attempt has ended. It is the value of a metric's label.
+type Result string
+
+// The results of an attempt.
+const (
+	Done    Result = "done"
+	Aborted Result = "aborted" // the job was canceled, or its key has stopped
+	Failed  Result = "failed"
+	Waiting Result = "waiting" // this release lacks the job's name
+	Stuck   Result = "stuck"   // it has failed or waited for too long to be left alone
+)
+
+// Attempt describes the end of an attempt, for the log and the metrics.
+type Attempt struct {
+	Identity placement.Identity
+	Name     string
+	To       string // empty for a job
+	Number   int    // from 1
+	Result   Result
+	Err      error     // nil for Done and Aborted
+	Next     time.Time // of the next attempt, if Err is not nil
+}
+
+// Summary returns the log's message for an attempt that has an error. It says what happens next.
+func (a Attempt) Summary() string {
+	switch {
+	case a.Result == Waiting:
+		return "a job waits for a release that has its name"
+	case a.Result == Stuck && a.To != "":
+		return "a message is stuck, and holds up its sender's later ones to that key; fix its error in the receiver"
+	case a.Result == Stuck:
+		return "a job is stuck, and is retried until it succeeds; fix its error, or cancel it"
+	case a.To != "":
+		return "a message has failed, and will be retried"
+	}
+	return "a job has failed, and will be retried"
+}
+
+// Config connects a [Runner] to its process.
+type Config struct {
+	// Deliver passes a delivery to the owner of its receiver, as [Post.Deliver] does.
+	Deliver func(ctx context.Context, d Delivery) (Ack, error)
+	// Observe gets each attempt. It must not block.
+	Observe func(Attempt)
+}
+
+// Runner runs the jobs and messages of all keys of a process. It is safe for concurrent use.
+type Runner struct {
+	config        Config
+	draining      context.Context // done once Drain is called
+	beginDraining func()
+
+	mu      sync.Mutex
+	slots   map[slotGroup]chan struct{} // semaphores
+	running int
+	idle    chan struct{} // closed once running is zero; nil if nobody waits
+}
+
+// slotGroup names the attempts that share [RunningMax]. So one slow job or receiver delays no other.
+type slotGroup struct {
+	kind    string
+	jobName string // empty for the deliveries to kind
+}
+
+// NewRunner returns a runner without keys. It has a goroutine only for each attempt.
+func NewRunner(c Config) *Runner {
+	r := &Runner{config: c, slots: map[slotGroup]chan struct{}{}}
+	r.draining, r.beginDraining = context.WithCancel(context.Background())
+	return r
+}
+
+// Drain makes keys move instead of starting a job, because their next owner has more time for it. The
+// member must already be cordoned. Drain returns a channel that is closed once no attempt is running.
+//
+// Keep serving the keys until then, so that no request waits for a job. Messages are still delivered:
+// they are quick, and a request may be waiting for the reply.
+func (r *Runner) Drain() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.beginDraining()
+	if r.idle == nil {
+		r.idle = make(chan struct{})
+	}
+	idle := r.idle
+	r.signalIfIdle()
+	return idle
+}
+
+func (r *Runner) drains() bool { return r.draining.Err() != nil }
+
+// countAttempts adds to the number of running attempts.
+func (r *Runner) countAttempts(delta int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.running += delta
+	r.signalIfIdle()
+}
+
+func (r *Runner) signalIfIdle() {
+	if r.running == 0 && r.idle != nil {
+		close(r.idle)
+		r.idle = nil
+	}
+}
+
+// inSlot calls work once fewer than [RunningMax] attempts of its group are running.
+func (r *Runner) inSlot(ctx context.Context, group slotGroup, work func() error) error {
+	r.mu.Lock()
+	slots := r.slots[group]
+	if slots == nil {
+		slots = make(chan struct{}, RunningMax)
+		r.slots[group] = slots
+	}
+	r.mu.Unlock()
+
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+		return work()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,173 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
+)
+
+var seededKeys = []string{"cart/1", "cart/2", "wallet/1"}
+
+// A stored job runs until one result is committed together with its removal, unless it is canceled
+// first. A stored message changes its receiver exactly once, in its sender's order.
+func TestSeeded(t *testing.T) {
+	seed := testseed.Get(t)
+	var results, messages int
+	for round := range uint64(longtest.Rounds(1000, 40)) {
+		runWorld(t, func(w *world) {
+			w.random = rand.New(rand.NewPCG(seed, round))
+			w.faultPercent.Store([]int64{2, 8, 15}[round%3])
+			w.job, w.onResult, w.message, w.deliver = w.faultyJob, w.maybeSend, w.faultyMessage, w.faultyDeliver
+			go w.ringAlarms()
+			for range 80 {
+				w.step()
+				time.Sleep(w.upTo(time.Second))
+			}
+			w.faultPercent.Store(0)
+			w.awaitEmptyRows()
+			for _, key := range seededKeys {
+				w.checkJobs(key)
+				w.checkMessages(key)
+				results, messages = results+len(w.row(key).results), messages+len(w.row(key).received)
+			}
+		})
+	}
+	if t.Logf("%d results and %d messages", results, messages); results == 0 || messages == 0 {
+		t.Error("the rounds have checked nothing")
+	}
+}
+
+func (w *world) anyKey() string { return seededKeys[w.intN(len(seededKeys))] }
+
+// step begins a request or a move.
+func (w *world) step() {
+	key := w.anyKey()
+	request := func(change func(*row)) {
+		o := w.owner(key)
+		go func() { _ = o.write(o.ctx, "", change) }() // the ledger shows whether it has landed
+	}
+	switch w.intN(10) {
+	case 0:
+		w.replace(key, 0)
+	case 1:
+		w.replace(key, w.upTo(30*time.Second))
+	case 2, 3:
+		request(func(r *row) { r.schedule("work", w.upTo(2*time.Second)) })
+	case 4:
+		request(func(r *row) {
+			if i := slices.IndexFunc(r.header.Entries, func(e Entry) bool { return !e.IsMessage() }); i >= 0 {
+				r.cancel(r.header.Entries[i].Token)
+			}
+		})
+	default:
+		request(func(r *row) {
+			for range 1 + w.intN(3) {
+				r.send(w.anyKey(), w.skew())
+			}
+		})
+	}
+}
+
+// skew returns the error of a clock.
+func (w *world) skew() time.Duration {
+	if !w.fault() {
+		return 0
+	}
+	return w.upTo(2*time.Minute) - time.Minute
+}
+
+func (w *world) maybeSend(r *row) {
+	if w.intN(3) == 0 {
+		r.send(w.anyKey(), w.skew())
+	}
+}
+
+func (w *world) faultyJob(ctx context.Context, _ Entry, _ int) error {
+	ctxtime.Wait(ctx, w.upTo(2*time.Second))
+	if w.fault() {
+		return errHandler
+	}
+	return nil
+}
+
+func (w *world) faultyMessage(r *row, _ string, _ Entry) error {
+	if w.fault() {
+		return errHandler
+	}
+	w.maybeSend(r)
+	return nil
+}
+
+func (w *world) faultyDeliver(ctx context.Context, d Delivery) (Ack, error) {
+	time.Sleep(w.upTo(50 * time.Millisecond))
+	switch {
+	case w.fault():
+		return Ack{}, errOutage
+	case w.fault(): // it arrives long after its sender has given up
+		time.AfterFunc(w.upTo(40*time.Second), func() { _, _ = w.arrive(w.Context(), d) })
+		return Ack{}, errOutage
+	case w.fault(): // its sender freezes just before it sends
+		time.Sleep(w.upTo(20 * time.Second))
+		ctx = w.Context()
+	}
+	ack, err := w.arrive(ctx, d)
+	if w.fault() {
+		return Ack{}, errOutage
+	}
+	return ack, err
+}
+
+// ringAlarms wakes each key that has an entry, as the cluster would.
+func (w *world) ringAlarms() {
+	for ctxtime.Wait(w.Context(), recoveryDelay) {
+		for _, key := range seededKeys {
+			if len(w.row(key).header.Entries) > 0 {
+				w.owner(key).alarm()
+			}
+		}
+	}
+}
+
+func (w *world) awaitEmptyRows() {
+	hasEntries := func(key string) bool { return len(w.row(key).header.Entries) > 0 }
+	for begin := time.Now(); time.Since(begin) < 3*backoffMax; {
+		if time.Sleep(time.Minute); !slices.ContainsFunc(seededKeys, hasEntries) { // late copies have arrived too
+			return
+		}
+	}
+	w.Error("entries are left, although nothing has failed for hours")
+}
+
+func (w *world) checkJobs(key string) {
+	r := w.row(key)
+	got := slices.Sorted(slices.Values(slices.Concat(r.results, r.canceled)))
+	if want := slices.Sorted(slices.Values(r.scheduled)); !slices.Equal(got, want) {
+		w.Errorf("%s: got the results %q and the canceled jobs %q, want each of %q once", key, r.results, r.canceled, want)
+	}
+}
+
+func (w *world) checkMessages(receiver string) {
+	r := w.row(receiver)
+	want(w, "the receipts of "+receiver, len(r.header.Receipts), 0)
+	for _, sender := range seededKeys {
+		var sent, received []string
+		for _, m := range w.row(sender).sent {
+			if m.To == receiver {
+				sent = append(sent, m.Token)
+			}
+		}
+		for _, d := range r.received {
+			if d.From == sender {
+				received = append(received, d.Messages[0].Token)
+			}
+		}
+		want(w, fmt.Sprintf("the messages from %s to %s", sender, receiver), fmt.Sprint(received), fmt.Sprint(sent))
+	}
+}

@@ -1,0 +1,132 @@
+package lookupclient
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/berth/berth/lookupclient/internal/jobhook"
+	"github.com/berth/berth/lookupclient/jobs"
+)
+
+// This file has what the jobs of all keys of a member share.
+
+const (
+	// jobDrainTime is how long Leave lets running jobs finish.
+	jobDrainTime = 9500 * time.Millisecond
+	// keptResultTime is how long a result whose commit has failed spares its job another call of the handler.
+	keptResultTime = 10 * time.Minute
+)
+
+func init() {
+	jobhook.SetNextRow = func(state any, next jobhook.NextRow) { state.(anyState).setNextRow(next) }
+	jobhook.SetDeliver = func(config any, deliver jobhook.Deliver) bool {
+		c := config.(*MemberConfig)
+		c.deliver = deliver
+		return c.hasJobs()
+	}
+	jobhook.Receive = func(ctx context.Context, a any, d jobs.Delivery) (jobs.Ack, error) {
+		return receiveDelivery(ctx, a.(*Activation), d)
+	}
+}
+
+func (k *Kind) hasJobs() bool { return k.state != nil && k.state.hasJobs() }
+
+func (c *MemberConfig) hasJobs() bool {
+	for _, k := range c.Kinds {
+		if k.hasJobs() {
+			return true
+		}
+	}
+	return false
+}
+
+// memberJobs is safe for concurrent use.
+type memberJobs struct {
+	m       *Member
+	runner  *jobs.Runner
+	canSend bool
+	results keptResults
+}
+
+// newMemberJobs returns nil if no kind has jobs.
+func newMemberJobs(m *Member) *memberJobs {
+	if !m.config.hasJobs() {
+		return nil
+	}
+	deliver := m.config.deliver
+	x := &memberJobs{m: m, canSend: deliver != nil}
+	if !x.canSend { // a row may still have the messages of another process
+		deliver = func(context.Context, jobs.Delivery) (jobs.Ack, error) { return jobs.Ack{}, ErrNoService }
+	}
+	x.runner = jobs.NewRunner(jobs.Config{Deliver: deliver, Observe: x.observe})
+	return x
+}
+
+// observe counts an attempt, and logs its failure as an example for its kind and name.
+func (x *memberJobs) observe(a jobs.Attempt) {
+	x.m.table.kinds[a.Identity.Kind].metrics.attempted(a)
+	if a.Err == nil {
+		return
+	}
+	message := a.Summary()
+	suppressed, ok := x.m.client.conn.warnings.limiter.AllowCount(warningKey{message: message, kind: a.Identity.Kind, job: a.Name})
+	if !ok {
+		return
+	}
+	attributes := []any{"kind", a.Identity.Kind, "identity", a.Identity.String(), "job", a.Name}
+	if a.To != "" {
+		attributes = append(attributes, "to", a.To)
+	}
+	attributes = append(attributes, "attempt", a.Number, "next", a.Next, "error", a.Err, "more", suppressed)
+	go x.m.client.loggerOrDefault().Warn(message, attributes...) // the runner must not wait for a slow logger
+}
+
+// keptResults has the results whose commit has failed, by token. They outlast their activations, because a
+// write with an unknown outcome stops those.
+type keptResults struct{ byToken sync.Map }
+
+func (k *keptResults) add(token string, result any) {
+	k.byToken.Store(token, result)
+	time.AfterFunc(keptResultTime, func() { k.remove(token) })
+}
+
+// get returns nil if there is no result.
+func (k *keptResults) get(token string) any {
+	result, _ := k.byToken.Load(token)
+	return result
+}
+
+func (k *keptResults) remove(token string) { k.byToken.Delete(token) }
+
+// jobDrain is the part of a linger in which running jobs finish. The member's loop owns it.
+type jobDrain struct {
+	until    time.Time       // zero until it begins
+	idle     <-chan struct{} // nil until the member is cordoned
+	hasEnded bool
+}
+
+// awaitsJobs advances the drain, and reports whether it continues. The member serves all its keys meanwhile,
+// so that no request waits for a job.
+func (l *memberLoop) awaitsJobs(now time.Time) bool {
+	g, d := l.linger, &l.linger.jobs
+	if l.m.jobs == nil || d.hasEnded {
+		return false
+	}
+	if d.until.IsZero() {
+		d.until = now.Add(jobDrainTime)
+	}
+	if g.cordoned && d.idle == nil { // any earlier, and a key that moves could come back
+		d.idle = l.m.jobs.runner.Drain()
+	}
+	select {
+	case <-d.idle:
+		d.hasEnded = true
+	default:
+		n := l.table.counts().activations
+		isLate := !now.Before(d.until) || g.isDeadlineNear(now, pacing(n, l.m.config.LeaveRate))
+		isLosingLease := l.incarnation.Remaining() <= l.ttl/2 // the rest is for the saves and the releases
+		d.hasEnded = n == 0 || isLate || isLosingLease || l.isLingerInterrupted()
+	}
+	return !d.hasEnded
+}

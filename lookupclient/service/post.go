@@ -1,0 +1,64 @@
+package service
+
+import (
+	"context"
+	"maps"
+	"net/http"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/jobhook"
+	"github.com/berth/berth/lookupclient/jobs"
+	"github.com/berth/berth/lookupclient/peertls"
+	"github.com/berth/berth/placement"
+)
+
+// This file carries the messages of lookupclient.Key.Send between processes.
+
+// openPost returns the process's Post, and lets the member of config send through it.
+func (s *Service) openPost(client *lookupclient.Client, config *lookupclient.MemberConfig) *jobs.Post {
+	do := func(id placement.Identity, req *http.Request) (*http.Response, error) { return s.Router().Do(id, req) }
+	post := jobs.NewPost(do, func(ctx context.Context) (values []string, _ error) {
+		members, err := client.Members(ctx, lookupclient.MemberFilter{})
+		for _, m := range members {
+			values = append(values, m.Labels[jobs.Label])
+		}
+		return values, err
+	})
+	if hasJobs := jobhook.SetDeliver(config, post.Deliver); hasJobs {
+		labels := map[string]string{}
+		maps.Copy(labels, config.Labels)
+		labels[jobs.Label] = post.LabelValue()
+		config.Labels = labels
+	}
+	return post
+}
+
+// serveDeliveries returns the handler for the port of the other processes. It takes the deliveries, which
+// have no user's credentials, before they reach any middleware.
+func (s *Service) serveDeliveries(trust *peertls.Trust, next http.Handler) http.Handler {
+	routed := s.Router().Handler(jobs.ReceiverOf, func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
+		jobs.Serve(w, req, func(ctx context.Context, d jobs.Delivery) (jobs.Ack, error) { return jobhook.Receive(ctx, a, d) })
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		switch {
+		case !jobs.IsDelivery(req):
+			next.ServeHTTP(w, req)
+		case !s.post.Admit(w, req):
+		case !trust.Admit(w, req, jobs.SenderOf(req).Kind): // or a process could speak for another's keys
+		case !trust.Admit(w, req, jobs.ReceiverOf(req).Kind):
+		default:
+			routed.ServeHTTP(w, req)
+		}
+	})
+}
+
+// refuseDeliveries returns the handler for a port that only clients use.
+func refuseDeliveries(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if jobs.IsDelivery(req) {
+			http.NotFound(w, req)
+			return
+		}
+		next.ServeHTTP(w, req)
+	})
+}

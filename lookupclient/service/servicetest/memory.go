@@ -1,0 +1,57 @@
+package servicetest
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/lookupclient/internal/servicehook"
+	"github.com/berth/berth/lookupclient/lookuptest"
+	"github.com/berth/berth/lookupclient/service"
+)
+
+// dialTimeout is that of [httproute.NewTransport].
+const dialTimeout = 2 * time.Second
+
+// StartInMemory is like [Start], on the cluster's network instead of loopback. So it works in a bubble of
+// testing/synctest, where jobs, messages and alarms run under a fake clock. Open the database inside
+// the bubble, with SQLite, and send requests through [Process.Client].
+//
+// The service must have no Trust and no TLSConfig. The cluster's faults for its host also cut its requests.
+func StartInMemory(t testing.TB, cluster *lookuptest.Cluster, name string, s *service.Service) *Process {
+	t.Helper()
+	if s.Trust != nil || (s.Server != nil && s.Server.TLSConfig != nil) {
+		t.Fatalf("servicetest: start %s: StartInMemory has no TLS; use Start", name)
+	}
+	s.Listen, s.PeerListen, s.AdminListen = name+":8080", name+":8081", name+":8082"
+	s.Member.Now = cluster.Now
+	adaptSettings(t, cluster, name, s)
+	if err := servicehook.Validate(s); err != nil {
+		t.Fatalf("servicetest: start %s: %v", name, err)
+	}
+
+	p := newProcess(s)
+	p.Client = &http.Client{Transport: newTransport(t, cluster, "client")}
+	network := servicehook.Network{Listen: cluster.Listen, Dial: s.Client.Dial, Transport: newTransport(t, cluster, name)}
+	p.run(t, name, s, func(ctx context.Context) error {
+		running, stopRunning := context.WithCancel(ctx)
+		return servicehook.RunOn(running, stopRunning, s, network)
+	})
+	return p
+}
+
+// newTransport returns a transport for a host of the cluster's network.
+func newTransport(t testing.TB, cluster *lookuptest.Cluster, host string) *http.Transport {
+	dial := cluster.Config(host).Dial
+	transport := httproute.NewTransport(nil)
+	transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		return dial(ctx, address)
+	}
+	t.Cleanup(transport.CloseIdleConnections) // a bubble waits for their goroutines
+	return transport
+}

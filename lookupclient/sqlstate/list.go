@@ -1,0 +1,40 @@
+package sqlstate
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/berth/berth/lookupclient/internal/jobhook"
+	"github.com/berth/berth/lookupclient/internal/sqlpool"
+	"github.com/berth/berth/placement"
+)
+
+// lister returns the function through which the State lists its rows. Each statement reads one row, so a
+// listing holds no connection while the application handles a row, and needs little memory.
+func (s *store[T]) lister(db *sqlpool.DB) jobhook.NextRow {
+	type found struct{ identity, column sql.NullString }
+	return func(ctx context.Context, after placement.Identity, needsHeader bool) (*jobhook.Row, error) {
+		prefix, end := after.Kind+"/", after.Kind+"0" // 0 is the byte after the slash
+		pattern := "%"
+		if needsHeader {
+			pattern = headerPrefix + "%"
+		}
+		next, err := sqlpool.Run(ctx, db, func(c sqlpool.Conn) (f found, err error) {
+			err = c.QueryRow(ctx, s.table.next, prefix+after.Key, end, pattern).Scan(&f.identity, &f.column)
+			return f, err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("list %s in %s: %w", after.Kind, s.table.name, err)
+		}
+		if !next.identity.Valid {
+			return nil, nil
+		}
+		header, value := splitHeader(next.column)
+		row := &jobhook.Row{Key: next.identity.String[len(prefix):], Header: header}
+		if !needsHeader && value.Valid {
+			row.Value, row.Err = decode[T](value, s.schema)
+		}
+		return row, nil
+	}
+}

@@ -1,0 +1,63 @@
+package lookupclient
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/berth/berth/lookupclient/internal/deepcopy"
+	"github.com/berth/berth/lookupclient/jobs"
+)
+
+// This file is the receiver's side of messages. [jobs.Header.Receive] has the rules for receipts.
+
+// receiveDelivery stores a delivery, in a handler of its receiver.
+func receiveDelivery(ctx context.Context, a *Activation, d jobs.Delivery) (jobs.Ack, error) {
+	if a.kind.state == nil || !a.kind.state.hasJobs() {
+		return jobs.Ack{}, fmt.Errorf("in the receiver's release, kind %s has no messages", a.Identity.Kind)
+	}
+	return a.cell.receive(ctx, d)
+}
+
+func (c *stateCell[T]) receive(ctx context.Context, d jobs.Delivery) (ack jobs.Ack, err error) {
+	_, err = c.state.batch(ctx, c.jobs.activation, func(v *T, h *header) (*header, error) {
+		received := jobs.Header{Receipts: h.receipts, Floor: h.floor}
+		ack = received.Receive(d, func(message jobs.Entry) error {
+			after, next, err := c.jobs.applyMessage(*v, h, d, message)
+			if err == nil {
+				*v, h = after, next
+			}
+			return err
+		})
+		next := *h
+		next.receipts, next.floor = received.Receipts, received.Floor
+		return &next, nil
+	})
+	return ack, err
+}
+
+// applyMessage returns the value and the header after one message. It changes a copy, because the earlier
+// messages of the delivery are stored even if this one fails.
+func (j *keyJobs[T]) applyMessage(before T, h *header, d jobs.Delivery, message jobs.Entry) (v T, _ *header, _ error) {
+	state := j.cell.state
+	handle, isKnown := state.handlers.messages[message.Name].(messageFunc[T])
+	if !isKnown {
+		return v, nil, fmt.Errorf("the receiver's release has no message %.80q: deploy one that has it", message.Name)
+	}
+	v = deepcopy.Of(before)
+	h, err := j.applyJobChange(&v, h, func(v *T, key *Key) error {
+		return handle(v, key, Message[json.RawMessage]{From: jobs.IdentityOf(d.From), Args: message.Args})
+	})
+	if err != nil {
+		return v, h, err
+	}
+	// As in a batch, the next message gets what a write would keep, and a value that cannot be stored fails alone.
+	err = j.activation.callJobCode(func() error {
+		stored, _, err := state.store().Preview(v)
+		if err == nil {
+			v = state.valueToKeep(j.activation, v, stored)
+		}
+		return err
+	})
+	return v, h, err
+}

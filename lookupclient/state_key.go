@@ -1,0 +1,194 @@
+package lookupclient
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/berth/berth/lookupclient/jobs"
+	"github.com/berth/berth/placement"
+)
+
+// ErrNoService means that a change has called [Key.Send] in a member that no service.Service runs. Nothing
+// could deliver the message.
+var ErrNoService = errors.New("messages need a service.Service")
+
+// Key is the identity that a [Change] changes. What its methods do is stored in the same write as the
+// value, or not at all. They panic after the change has returned.
+//
+// An error of Schedule or Send fails the whole change, even if the change ignores it.
+type Key struct {
+	activation *Activation
+	handlers   *jobHandlers // nil for a State without jobs
+	reset      func()       // deletes the value
+	header     *header
+	err        error
+	isClosed   atomic.Bool
+}
+
+// JobOptions are the settings of [Key.Schedule]. All are optional.
+type JobOptions struct {
+	// ID names the job for [Key.Cancel], in up to 512 bytes. The job replaces an earlier one with that ID,
+	// even if that is running.
+	ID string
+	// At is the earliest time at which the job runs. Default: now.
+	At time.Time
+	// Args becomes [Job.Args], through up to 64 KiB of JSON.
+	Args any
+}
+
+// Identity returns the key's identity.
+func (k *Key) Identity() placement.Identity { return k.activation.Identity }
+
+// Schedule adds a job that [HandleJob] has registered. It returns [ErrInvalid] for another name or invalid
+// options, and [ErrLimit] if the arguments are too large, or the key's jobs and messages exceed 1 MiB.
+func (k *Key) Schedule(name string, options JobOptions) error {
+	k.checkOpen()
+	return k.record("schedule", name, k.schedule(name, options))
+}
+
+func (k *Key) schedule(name string, options JobOptions) (err error) {
+	handler := k.handlers.job(name)
+	if handler == nil {
+		return fmt.Errorf("%w: the State has no such job; register it with HandleJob", ErrInvalid)
+	}
+	if len(options.ID) > jobs.IDBytesMax || !utf8.ValidString(options.ID) {
+		return fmt.Errorf("%w: ID %.80q: must be up to %d bytes of UTF-8", ErrInvalid, options.ID, jobs.IDBytesMax)
+	}
+	job := jobs.Entry{Name: name, ID: options.ID, At: time.Now().UnixMilli()}
+	if !options.At.IsZero() {
+		if job.At, err = alarmMillis(options.At); err != nil {
+			return fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+	}
+	if job.Args, err = encodeArgs(options.Args); err != nil {
+		return err
+	}
+	if err := handler.checkArgs(job.Args); err != nil { // or each attempt would fail
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	k.Cancel(options.ID)
+	return k.add(job)
+}
+
+// Cancel removes the job with an ID, if there is one. If that is running, its context is canceled, and
+// its result is not stored.
+func (k *Key) Cancel(id string) {
+	k.checkOpen()
+	if id != "" {
+		k.header = k.header.without(func(e *headerEntry) bool { return e.ID == id })
+	}
+}
+
+// Send adds a message for an identity, whose State handles that name with [HandleMessage], or does the
+// same in another language. The message changes its receiver exactly once, after the earlier messages from
+// this key to that receiver. Send has the errors of [Key.Schedule], and [ErrNoService].
+func (k *Key) Send(to placement.Identity, name string, args any) error {
+	k.checkOpen()
+	return k.record("send", name, k.send(to, name, args))
+}
+
+func (k *Key) send(to placement.Identity, name string, args any) error {
+	if k.handlers == nil {
+		return fmt.Errorf("%w: the State has no jobs or messages; call State.EnableJobs", ErrInvalid)
+	}
+	if !k.activation.host().jobs.canSend {
+		return ErrNoService
+	}
+	if err := cmp.Or(to.Validate(), checkJobName(name)); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	text, err := encodeArgs(args)
+	if err != nil {
+		return err
+	}
+	now := time.Now().UnixMilli()
+	return k.add(jobs.Entry{Name: name, To: to.String(), At: now, Stamp: now, Args: text})
+}
+
+// Delete does what [State.Delete] does: the value becomes zero at once, and the key's jobs are canceled.
+// Its messages still arrive.
+func (k *Key) Delete() {
+	k.checkOpen()
+	k.reset()
+	k.header = k.header.withoutJobs()
+}
+
+func (k *Key) add(e jobs.Entry) error {
+	e.Token = jobs.NewToken(k.activation.Epoch)
+	k.header = k.header.with(e)
+	if size := k.header.entriesBytes(); size > jobs.EntriesBytesMax {
+		return fmt.Errorf("%w: the key's jobs and messages would have %d bytes of JSON, at most %d are allowed",
+			ErrLimit, size, jobs.EntriesBytesMax)
+	}
+	return nil
+}
+
+// record makes an error fail the change. Otherwise a debit could be stored without its message.
+func (k *Key) record(operation, name string, err error) error {
+	if err != nil {
+		err = fmt.Errorf("%v: %s %.80q: %w", k.Identity(), operation, name, err)
+		k.err = cmp.Or(k.err, err)
+	}
+	return err
+}
+
+func (k *Key) checkOpen() {
+	if k.isClosed.Load() {
+		panic("lookupclient: a Key works only inside its change, and this call would not be stored")
+	}
+}
+
+func checkJobName(name string) error {
+	isText := utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
+	if name == "" || len(name) > jobs.NameBytesMax || !isText {
+		return fmt.Errorf("name %.80q: must be 1 to %d bytes of UTF-8, without control characters", name, jobs.NameBytesMax)
+	}
+	return nil
+}
+
+// encodeArgs returns the JSON of a job's or a message's arguments, or nil if there are none.
+func encodeArgs(args any) (json.RawMessage, error) {
+	if args == nil {
+		return nil, nil
+	}
+	text, err := compactJSON(args)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w: the arguments: %w", ErrInvalid, err)
+	case len(text) > jobs.ArgsBytesMax:
+		return nil, fmt.Errorf("%w: the arguments have %d bytes of JSON, at most %d are allowed", ErrLimit, len(text), jobs.ArgsBytesMax)
+	case !utf8.Valid(text): // from a json.RawMessage; the database would reject the whole batch
+		return nil, fmt.Errorf("%w: the JSON of the arguments is not UTF-8", ErrInvalid)
+	case string(text) == "{}" && hasOnlyUnexportedFields(reflect.TypeOf(args)):
+		return nil, fmt.Errorf("%w: the arguments' type %T has no exported field, so JSON would store nothing", ErrInvalid, args)
+	}
+	return text, nil
+}
+
+func hasOnlyUnexportedFields(t reflect.Type) bool {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	hasFields := t.Kind() == reflect.Struct && t.NumField() > 0
+	return hasFields && !slices.ContainsFunc(reflect.VisibleFields(t), reflect.StructField.IsExported)
+}
+
+// decodeArgs returns the zero value if there are no arguments.
+func decodeArgs[A any](text json.RawMessage) (args A, _ error) {
+	if len(text) == 0 {
+		return args, nil
+	}
+	if err := json.Unmarshal(text, &args); err != nil {
+		return args, fmt.Errorf("the arguments do not fit the handler: %w", err)
+	}
+	return args, nil
+}
