@@ -335,3 +335,15 @@ groups:
         annotations:
           summary: "The agent {{ $labels.instance }} has other CAs, roles or revocations than the servers."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenttrustdiffers
+
+      - alert: BerthJobsStuck
+        # A stuck job may be retried only once an hour. increase would miss the first count of a new series.
+        expr: |
+          sum by (namespace, job, kind, name) (
+            increase(berth_agent_job_attempts_total{result="stuck"}[70m]) > 0
+            or (berth_agent_job_attempts_total{result="stuck"} unless last_over_time(berth_agent_job_attempts_total{result="stuck"}[10m] offset 70m)))
+        labels:
+          severity: warning
+        annotations:
+          summary: "A job or message {{ $labels.name }} of {{ $labels.kind }} keeps failing."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthjobsstuck

@@ -353,3 +353,22 @@ tests:
             exp_annotations:
               summary: The agent a1 has other CAs, roles or revocations than the servers.
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenttrustdiffers
+
+  - name: a stuck job fires from its first count until an hour without one, but failures do not
+    interval: 1m
+    input_series:
+      - series: 'berth_agent_job_attempts_total{job="shop", instance="a1", kind="chat", name="answer", result="stuck"}'
+        values: _x5 1+0x59 2+0x90
+      - series: 'berth_agent_job_attempts_total{job="shop", instance="a1", kind="chat", name="title", result="failed"}'
+        values: 0+5x155
+    alert_rule_test:
+      - {alertname: BerthJobsStuck, eval_time: 4m}
+      - alertname: BerthJobsStuck
+        eval_time: 6m
+        exp_alerts: &stuck
+          - exp_labels: {severity: warning, job: shop, kind: chat, name: answer}
+            exp_annotations:
+              summary: A job or message answer of chat keeps failing.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthjobsstuck
+      - {alertname: BerthJobsStuck, eval_time: 125m, exp_alerts: *stuck}
+      - {alertname: BerthJobsStuck, eval_time: 140m}

@@ -58,3 +58,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has reached MaxInFlight, and sheds requests."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthrequestsshed
+
+      - alert: BerthServiceJobsStuck
+        # A stuck job may be retried only once an hour. increase would miss the first count of a new series.
+        expr: |
+          sum by (namespace, job, kind, name) (
+            increase(berth_member_job_attempts_total{result="stuck"}[70m]) > 0
+            or (berth_member_job_attempts_total{result="stuck"} unless last_over_time(berth_member_job_attempts_total{result="stuck"}[10m] offset 70m)))
+        labels:
+          severity: warning
+        annotations:
+          summary: "A job or message {{ $labels.name }} of {{ $labels.kind }} keeps failing."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthservicejobsstuck

@@ -108,3 +108,22 @@ tests:
             exp_annotations:
               summary: w2 has reached MaxInFlight, and sheds requests.
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthrequestsshed
+
+  - name: a stuck job fires from its first count until an hour without one, but failures do not
+    interval: 1m
+    input_series:
+      - series: 'berth_member_job_attempts_total{job="shop", member="w1", kind="chat", name="answer", result="stuck"}'
+        values: _x5 1+0x59 2+0x90
+      - series: 'berth_member_job_attempts_total{job="shop", member="w1", kind="chat", name="title", result="failed"}'
+        values: 0+5x155
+    alert_rule_test:
+      - {alertname: BerthServiceJobsStuck, eval_time: 4m}
+      - alertname: BerthServiceJobsStuck
+        eval_time: 6m
+        exp_alerts: &stuck
+          - exp_labels: {severity: warning, job: shop, kind: chat, name: answer}
+            exp_annotations:
+              summary: A job or message answer of chat keeps failing.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthservicejobsstuck
+      - {alertname: BerthServiceJobsStuck, eval_time: 125m, exp_alerts: *stuck}
+      - {alertname: BerthServiceJobsStuck, eval_time: 140m}

@@ -165,6 +165,8 @@ type labAgent struct {
 	backlogFull  atomic.Bool  // connections to the service time out
 	unread       atomic.Int64 // what the kernel reports for each connection to the service
 
+	freePorts atomic.Int64 // how many the agent has taken
+
 	dials    atomic.Int64                // to the service
 	process  atomic.Pointer[fakeProcess] // the latest
 	log      strings.Builder             // read it only after wait
@@ -266,7 +268,7 @@ func (a *labAgent) ExposedAddress(context.Context) string { return a.exposed }
 
 func (a *labAgent) Listen(address string) (net.Listener, error) {
 	if address == "127.0.0.1:0" {
-		address = a.name + ":3001"
+		address = fmt.Sprintf("%s:%d", a.name, 4000+a.freePorts.Add(1))
 	}
 	return a.lab.network.Host(a.name).Listen(address)
 }

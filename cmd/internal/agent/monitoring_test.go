@@ -14,6 +14,10 @@ func TestMonitoring_MetricsExist(t *testing.T) {
 		a := l.newAgent("a1")
 		a.handle = respond("activate 1", 500)
 		a.start().want(503, "PUT", "/docs/1")
+		d := l.newJobsDatabase()
+		a.serve = d.newAgent("").serve
+		d.add(d.open(a), a.activate(&d.epochs, "2"), work, 0)
+		l.awaitEvent("a1 result 2")
 		_, metrics := l.request("GET", "http://a1:8082/metrics")
 		for _, file := range []string{"deploy/monitoring/alerts.yml", "deploy/monitoring/dashboard.json", "docs/alerts.md"} {
 			text, err := os.ReadFile("../../../" + file)

@@ -38,6 +38,8 @@ type reporter struct {
 	cut                            prometheus.Counter
 	created, released              *prometheus.CounterVec
 
+	jobs *jobMetrics
+
 	weakerTrust atomic.Bool // the result of compareTrust
 }
 
@@ -66,6 +68,7 @@ func newReporter(logger *slog.Logger) *reporter {
 	r.registry.MustRegister(r.received, r.served, r.errors, r.restarts, r.hookFailures, r.connections,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	r.addRequestMetrics()
+	r.jobs = newJobMetrics(r.registry)
 	return r
 }
 

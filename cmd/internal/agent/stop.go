@@ -28,19 +28,29 @@ const (
 
 var errSaveIsDue = errors.New("the rest of --leave-timeout is needed to save the key")
 
-// drain serves the keys while long requests run, because a stopped key would have to wait for them.
+// drain serves the keys while jobs and long requests run, because a stopped key would have to wait for them.
 func (r *run) drain() (runState, error) {
 	r.stopBegan = r.linger.leaveStart()
 	if r.plan.SavesOnExit { // a request without a key would delay all keys
 		r.proxy.stopping.Store(true)
 	}
 	r.cordon()
+	r.finishJobs()
 	begin := time.Now()
 	for changed := true; changed && !r.hooks.stuck.Load(); {
 		changed = r.waitForChange(r.drainTimeLeft(begin))
 	}
 	r.finishCreations(begin)
 	return stateLeaving, nil
+}
+
+// finishJobs waits for the running jobs, which the stop of their keys would abort.
+func (r *run) finishJobs() {
+	select {
+	case <-r.jobs.runner.Drain():
+	case <-time.After(r.until(r.plan.Serve)):
+	case <-r.service.Retired.Done(): // waiting gains nothing
+	}
 }
 
 // finishCreations waits for the running requests that may create a key, because a member that stops its

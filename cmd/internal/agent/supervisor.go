@@ -3,11 +3,13 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/berth/berth/cmd/internal/agent/keys"
+	"github.com/berth/berth/cmd/internal/agent/link"
 	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
@@ -70,6 +72,13 @@ func (s *supervisor) runService(ctx context.Context) error {
 		defer func() { _ = alarms.server.Close() }()
 		env = append(env, alarmVariable+"="+alarms.url)
 	}
+	listener, err := s.host.Listen("127.0.0.1:0")
+	if err != nil {
+		return s.startFailure(fmt.Errorf("cannot listen for the links of berth-state: %w", err))
+	}
+	links := link.NewServer(listener)
+	defer links.Close()
+	env = append(env, link.Variable+"="+links.URL())
 	pool := newPool(c.ResponseTimeout, s.report)
 	if c.UpstreamClose {
 		pool.DisableReuse()
@@ -81,7 +90,9 @@ func (s *supervisor) runService(ctx context.Context) error {
 	if err != nil {
 		return s.startFailure(err)
 	}
-	return newRun(ctx, s, svc).execute()
+	r := newRun(ctx, s, svc)
+	r.startLinks(links)
+	return r.execute()
 }
 
 // startFailure returns the result of a run whose service did not become ready. The first start shows

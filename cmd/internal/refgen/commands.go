@@ -129,24 +129,24 @@ func flagRow(f *pflag.Flag, names ...string) []string {
 	return []string{code(names...), cmp.Or(typeNames[f.Value.Type()], f.Value.Type()), value, code(cli.Variable(f)), text(help)}
 }
 
+// configurationPage only lists the keys, because the page of commands describes their flags.
 func configurationPage() *page {
 	p := newPage("Configuration keys",
 		"These are the keys of the YAML file in `--config`. Each is the name of a flag, and takes the same\n"+
 			"[values](cli.md#values). A flag overrides its variable, and both override the file.\n"+
-			"An empty default is zero, false or no value. "+
 			"[Install](install.md#configuration) describes the file's syntax, and how to check and reload it.")
 	for _, c := range cmdtree.New(&cli.App{}).Commands() {
 		if c.Flags().Lookup("config") == nil {
 			continue
 		}
-		var rows [][]string
+		var keys []string
 		c.Flags().VisitAll(func(f *pflag.Flag) {
 			if !f.Hidden && cli.IsConfigKey(f) {
-				rows = append(rows, flagRow(f, f.Name))
+				keys = append(keys, f.Name)
 			}
 		})
-		p.block("## %s\n\nThe [command's help](commands.md#berth-%s) explains how the settings work together.", c.CommandPath(), c.Name())
-		p.table(rows, append([]string{"Key"}, flagHeader[1:]...)...)
+		p.block("## %s\n\nThe [command's help](commands.md#berth-%s) has each key's meaning, type and default.", c.CommandPath(), c.Name())
+		p.block("%s", code(keys...))
 	}
 	return p
 }

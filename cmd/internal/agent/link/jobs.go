@@ -1,0 +1,63 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/lookupclient/jobs"
+)
+
+// This file passes the calls for jobs and messages to the State that has them.
+
+// lastWriteTime lets a stopped job's write land before the next State loads the row. It is well below
+// handOverTime.
+const lastWriteTime = time.Second
+
+var errRecalled = errors.New("the job has run in a process that serves no requests, and was told to stop")
+
+// HasJob reports whether the State that would run a kind's jobs has one with that name. Without such a
+// State it returns true, because a worker may be about to start.
+func (s *Server) HasJob(kind, name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.choose(Wanted{Kind: kind, HasJobs: true}, true)
+	return l == nil || slices.Contains(l.Jobs, name)
+}
+
+// CallJobs sends OpRun, OpAmend or OpReceive to the State that has a kind's jobs.
+func (s *Server) CallJobs(ctx context.Context, kind string, call Frame) (Frame, error) {
+	l, finish, err := s.Use(ctx, Wanted{Kind: kind, HasJobs: true}, call.Op)
+	if err != nil {
+		return Frame{}, err
+	}
+	defer finish()
+	if call.Op == OpRun {
+		return s.runJob(ctx, l, call)
+	}
+	return l.Call(ctx, call)
+}
+
+// runJob stops the job if the link is recalled, because a request waits for that link's work.
+func (s *Server) runJob(ctx context.Context, l *Link, call Frame) (Frame, error) {
+	running, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	s.mu.Lock()
+	isRecalled, untilRecall := l.isRecalled, l.untilRecall
+	s.mu.Unlock()
+	if isRecalled {
+		return Frame{}, errRecalled
+	}
+	defer context.AfterFunc(untilRecall, func() { stop(errRecalled) })()
+
+	reply, err := l.Call(running, call)
+	switch {
+	case errors.Is(err, errRecalled):
+		ctxtime.Wait(ctx, lastWriteTime)
+	case errors.Is(err, ErrClosed): // the job may have killed its process, so it gets the long backoff
+		err = &jobs.HandlerError{Err: err}
+	}
+	return reply, err
+}

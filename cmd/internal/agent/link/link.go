@@ -1,0 +1,188 @@
+package link
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/berth/berth/lookupclient/jobs"
+)
+
+const (
+	// lineBytesMax limits a frame.
+	lineBytesMax = jobs.DeliveryBytesMax
+	// incomingMax limits the running calls of a State.
+	incomingMax = 1 << 16
+)
+
+// ErrClosed indicates that the State was closed, or that its process has exited.
+var ErrClosed = errors.New("the link to the State has closed")
+
+// Link is the connection of one State. It is safe for concurrent use.
+type Link struct {
+	Hello
+	order int // the number of earlier connections
+
+	ctx     context.Context // done once it is closed
+	close   context.CancelFunc
+	out     chan Frame
+	threads map[string]*threadGroup // by op; nil without threads
+
+	mu    sync.Mutex
+	lastN uint64
+	calls map[uint64]*openCall // those that have no reply yet
+
+	right // guarded by the server's mutex
+}
+
+// openCall is a call of the agent.
+type openCall struct {
+	reply   chan Frame   // nil once the call is abandoned
+	threads *threadGroup // nil unless it takes a thread
+}
+
+func newLink(ctx context.Context, hello Hello, order int) *Link {
+	l := &Link{Hello: hello, order: order, out: make(chan Frame, 256), calls: map[uint64]*openCall{}}
+	l.tableID = hello.TableID
+	l.untilRecall, l.stopJobs = context.WithCancel(context.Background())
+	l.ctx, l.close = context.WithCancel(ctx)
+	if hello.HasThreads {
+		l.threads = newThreadGroups()
+	}
+	return l
+}
+
+// Call sends a call to the State, and waits for the reply. If ctx ends first, it tells the State to stop.
+func (l *Link) Call(ctx context.Context, call Frame) (Frame, error) {
+	replies := make(chan Frame, 1)
+	l.mu.Lock()
+	l.lastN++
+	call.N = l.lastN
+	l.calls[call.N] = &openCall{reply: replies, threads: l.threads[call.Op]}
+	l.mu.Unlock()
+
+	if !l.send(ctx, call) {
+		l.deliver(Frame{N: call.N, Error: "the State reads no calls"})
+	}
+	select {
+	case reply := <-replies:
+		if reply.Error != "" {
+			return Frame{}, errorOf(reply)
+		}
+		return reply, nil
+	case <-l.ctx.Done():
+		return Frame{}, ErrClosed
+	case <-ctx.Done():
+		l.abandon(call.N)
+		return Frame{}, context.Cause(ctx)
+	}
+}
+
+func errorOf(reply Frame) error {
+	if reply.IsHandlerError {
+		return &jobs.HandlerError{Err: errors.New(reply.Error)}
+	}
+	return errors.New(reply.Error)
+}
+
+// abandon tells the State to stop a call, unless that has a reply.
+func (l *Link) abandon(n uint64) {
+	l.mu.Lock()
+	call, isOpen := l.calls[n]
+	if isOpen {
+		call.reply = nil
+		call.threads.countAbandoned(1)
+	}
+	l.mu.Unlock()
+	if isOpen {
+		go l.send(l.ctx, Frame{N: n, Op: opStop}) // the caller must not wait for a State that reads nothing
+	}
+}
+
+// deliver passes a reply to its caller.
+func (l *Link) deliver(reply Frame) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch call, isOpen := l.calls[reply.N]; {
+	case !isOpen:
+	case call.reply == nil:
+		call.threads.countAbandoned(-1)
+	default:
+		call.reply <- reply
+	}
+	delete(l.calls, reply.N)
+}
+
+// send queues a frame, unless ctx ends first. A closed link discards it.
+func (l *Link) send(ctx context.Context, f Frame) bool {
+	select {
+	case l.out <- f:
+	case <-l.ctx.Done():
+	case <-ctx.Done():
+		return false
+	}
+	return true
+}
+
+// write sends the queued frames until the link closes. Those that wait share one write.
+func (l *Link) write(conn net.Conn) {
+	defer l.close()
+	buffer := bufio.NewWriter(conn)
+	encoder := json.NewEncoder(buffer)
+	encoder.SetEscapeHTML(false) // or the arguments of messages could outgrow a line
+	for {
+		select {
+		case f := <-l.out:
+			_ = encoder.Encode(f) // Flush repeats the error
+		case <-l.ctx.Done():
+			return
+		}
+		if len(l.out) == 0 && buffer.Flush() != nil {
+			return
+		}
+	}
+}
+
+// read handles the State's frames until the connection ends. It returns an error if one is invalid.
+func (l *Link) read(lines *bufio.Scanner, handle Handler) error {
+	var calls errgroup.Group
+	calls.SetLimit(incomingMax)
+	for lines.Scan() {
+		var f Frame
+		if err := json.Unmarshal(lines.Bytes(), &f); err != nil {
+			return err
+		}
+		switch f.Op {
+		case "":
+			l.deliver(f)
+		case OpStored: // in order, and before the reply that follows it
+			_, _ = handle(l.ctx, l, f)
+		case OpOutlast: // it lasts as long as its key, so it must not use up incomingMax
+			go l.reply(f, handle)
+		default:
+			calls.Go(func() error {
+				l.reply(f, handle)
+				return nil
+			})
+		}
+	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return fmt.Errorf("a line has over %d bytes", lineBytesMax)
+	}
+	return nil
+}
+
+func (l *Link) reply(call Frame, handle Handler) {
+	reply, err := handle(l.ctx, l, call)
+	if err != nil {
+		reply = Frame{Error: err.Error()}
+	}
+	reply.N = call.N
+	l.send(l.ctx, reply)
+}

@@ -1,0 +1,194 @@
+package link
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"encoding/json"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/net/netutil"
+
+	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/placement"
+)
+
+const (
+	// connectionsMax limits the links of a service, and helloTimeout the wait for the first line.
+	connectionsMax, helloTimeout = 4096, 10 * time.Second
+	// acceptBackoff follows a failed Accept, as when the process has no free descriptor.
+	acceptBackoff = 100 * time.Millisecond
+	// endTimeout is how long the release of a key waits until the States have dropped their copies.
+	endTimeout = time.Second
+)
+
+// Handler returns the reply to a call of a State. ctx ends with the link.
+type Handler func(ctx context.Context, from *Link, call Frame) (Frame, error)
+
+// Config connects a [Server] to the agent.
+type Config struct {
+	// Handle gets each call but OpServe. For OpStored, it must not block.
+	Handle Handler
+	// CheckTable returns an error if other members keep the kind in another table.
+	CheckTable func(ctx context.Context, kind, tableID string) error
+	// Probe returns nil once the service has responded to a request.
+	Probe func(ctx context.Context) error
+	Warn  func(message string, args ...any)
+}
+
+// Server accepts the links of one run of the service. It is safe for concurrent use.
+type Server struct {
+	listener net.Listener
+	secret   string
+	config   Config // set by Start
+	ctx      context.Context
+	cancel   context.CancelFunc
+
+	mu    sync.Mutex
+	kinds map[string]*kindLinks // those that have had a link or an ended epoch
+}
+
+type kindLinks struct {
+	links    []*Link // the open ones, oldest first
+	isStored bool    // it has had a link
+	endedMax placement.Epoch
+}
+
+// NewServer returns a server that will accept links from a listener on loopback.
+func NewServer(listener net.Listener) *Server {
+	s := &Server{listener: netutil.LimitListener(listener, connectionsMax), secret: rand.Text(), kinds: map[string]*kindLinks{}}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	return s
+}
+
+// URL returns the value of [Variable]. Its secret keeps out the other users of the machine.
+func (s *Server) URL() string { return "tcp://" + s.listener.Addr().String() + "/" + s.secret }
+
+// Start accepts links until Close is called. Call it once.
+func (s *Server) Start(c Config) {
+	s.config = c
+	go func() {
+		for order := 0; ; order++ {
+			conn, err := s.listener.Accept()
+			if err == nil {
+				go s.serveConn(conn, order)
+			} else if !ctxtime.Wait(s.ctx, acceptBackoff) {
+				return
+			}
+		}
+	}()
+}
+
+// Close closes the listener and all links.
+func (s *Server) Close() {
+	s.cancel()
+	_ = s.listener.Close()
+}
+
+func (s *Server) serveConn(conn net.Conn, order int) {
+	disconnect := func() { _ = conn.Close() }
+	defer disconnect()
+	defer context.AfterFunc(s.ctx, disconnect)()
+	lines := bufio.NewScanner(conn)
+	lines.Buffer(nil, lineBytesMax)
+
+	hello, ok := s.readHello(conn, lines)
+	if !ok {
+		return
+	}
+	l := newLink(s.ctx, hello, order)
+	s.add(l)
+	defer s.remove(l)
+	context.AfterFunc(l.ctx, disconnect)
+	go l.write(conn)
+	if err := l.read(lines, s.handle); err != nil {
+		s.config.Warn("closing a link that has sent an invalid frame", "kind", l.Kind, "error", err)
+	}
+}
+
+// readHello reports whether the first line has the secret.
+func (s *Server) readHello(conn net.Conn, lines *bufio.Scanner) (hello Hello, ok bool) {
+	_ = conn.SetReadDeadline(time.Now().Add(helloTimeout))
+	if !lines.Scan() || json.Unmarshal(lines.Bytes(), &hello) != nil {
+		return hello, false
+	}
+	_ = conn.SetReadDeadline(time.Time{})
+	ok = subtle.ConstantTimeCompare([]byte(hello.Secret), []byte(s.secret)) == 1
+	hello.Secret = "" // a sweep sends the rest to other agents
+	return hello, ok
+}
+
+func (s *Server) handle(ctx context.Context, from *Link, call Frame) (Frame, error) {
+	if call.Op == OpServe {
+		return s.grant(ctx, from, call)
+	}
+	return s.config.Handle(ctx, from, call)
+}
+
+// kind returns the links of a kind. The caller holds mu.
+func (s *Server) kind(name string) *kindLinks {
+	if s.kinds[name] == nil {
+		s.kinds[name] = &kindLinks{}
+	}
+	return s.kinds[name]
+}
+
+func (s *Server) add(l *Link) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k := s.kind(l.Kind)
+	k.links, k.isStored = append(k.links, l), true
+	slices.SortFunc(k.links, func(a, b *Link) int { return a.order - b.order }) // a hello can overtake another
+}
+
+func (s *Server) remove(l *Link) {
+	l.close()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k := s.kind(l.Kind)
+	k.links = slices.DeleteFunc(k.links, func(other *Link) bool { return other == l })
+}
+
+// Stores reports whether the service has opened a State for a kind during this run.
+func (s *Server) Stores(kind string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.kind(kind).isStored
+}
+
+// TakesAlarms reports whether an open State of a kind has a deadline or jobs.
+func (s *Server) TakesAlarms(kind string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.kind(kind).links, func(l *Link) bool { return l.takesAlarms() })
+}
+
+// End tells the States of a kind that an epoch has ended, and waits until they have dropped their
+// copies. A State that is too slow gets the message later.
+func (s *Server) End(id placement.Identity, epoch placement.Epoch) {
+	s.mu.Lock()
+	k := s.kind(id.Kind)
+	k.endedMax = max(k.endedMax, epoch)
+	serving := slices.DeleteFunc(slices.Clone(k.links), func(l *Link) bool { return !l.isServing })
+	s.mu.Unlock()
+	if len(serving) == 0 {
+		return
+	}
+
+	var calls sync.WaitGroup
+	for _, l := range serving {
+		// The call has no timeout, so that it is never left out. It fails only if the link closes, and
+		// a State then drops all its copies.
+		calls.Go(func() { _, _ = l.Call(context.Background(), Frame{Op: OpEnded, Key: id.Key, Epoch: epoch}) })
+	}
+	waiting, cancel := context.WithCancel(context.Background())
+	go func() {
+		calls.Wait()
+		cancel()
+	}()
+	ctxtime.Wait(waiting, endTimeout)
+}

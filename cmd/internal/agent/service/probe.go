@@ -1,0 +1,27 @@
+package service
+
+import (
+	"context"
+	"time"
+)
+
+// Probe returns nil once the service has passed a health check. Concurrent callers share one.
+func (s *Service) Probe(ctx context.Context) error {
+	check := func() (any, error) { return nil, s.checkHealth(s.Context, s.config.ResponseTimeout) }
+	select {
+	case result := <-s.probes.DoChan("", check):
+		return result.Err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// SlowChecks returns how many of the regular health checks have had to wait for the service. A check
+// counts as soon as it has taken a quarter of its timeout.
+func (s *Service) SlowChecks() int64 { return s.slowChecks.Load() }
+
+// checkRegularly makes one of those checks.
+func (s *Service) checkRegularly(ctx context.Context) error {
+	defer time.AfterFunc(s.config.HealthInterval/4, func() { s.slowChecks.Add(1) }).Stop()
+	return s.checkHealth(ctx, s.config.HealthInterval)
+}
