@@ -1,4 +1,4 @@
-import type { MemoryStore } from "./index.js";
+import type { MemoryStore, State } from "./index.js";
 
 /**
  * Returns an empty store in memory, which a unit test passes to `State.open` in place of a pool.
@@ -6,6 +6,16 @@ import type { MemoryStore } from "./index.js";
  * It takes only the headers of {@link headersFor}, and so fails each request behind a real agent.
  */
 export function memory(): MemoryStore;
+
+/**
+ * Runs the jobs that are due by `Date.now()`, and delivers the messages between the States of a store, until nothing is due.
+ * Without an agent, nothing else runs them. It uses no timer, so it works under fake ones.
+ *
+ * If a handler throws, it does the other work, and then rejects with that error. The next call retries without a delay.
+ *
+ * @param store The result of {@link memory}, or a State that was opened on it.
+ */
+export function runJobs(store: MemoryStore | State<any>): Promise<void>;
 
 /**
  * Returns the headers that berth agent would add to a request for a key.

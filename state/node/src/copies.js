@@ -18,6 +18,8 @@ export class Copies {
   /** @type {Map<string, Copy>} */
   #old = new Map();
   #youngBytes = 0;
+  /** @type {Set<string>} the keys whose copy is in use, and may be put back */
+  #taken = new Set();
 
   /**
    * Removes a key's copy, and returns it if it has the owner's epoch.
@@ -26,21 +28,46 @@ export class Copies {
    * @param {Owner} owner
    */
   take({ identity, epoch }) {
+    const copy = this.#remove(identity);
+    this.#taken.add(identity);
+    return copy?.epoch === epoch ? copy : undefined;
+  }
+
+  /**
+   * Discards a key's copy, even one that is in use.
+   *
+   * @param {string} identity
+   */
+  drop(identity) {
+    this.#remove(identity);
+    this.#taken.delete(identity);
+  }
+
+  clear() {
+    this.#young.clear();
+    this.#old.clear();
+    this.#taken.clear();
+    this.#youngBytes = 0;
+  }
+
+  /** @param {string} identity */
+  #remove(identity) {
     const young = this.#young.get(identity);
     const copy = young ?? this.#old.get(identity);
     if (young) this.#youngBytes -= sizeOf(identity, young);
     this.#young.delete(identity);
     this.#old.delete(identity);
-    return copy?.epoch === epoch ? copy : undefined;
+    return copy;
   }
 
   /**
-   * Adds the copy of a key that has none.
+   * Follows take, and adds a key's copy, unless that was dropped in between.
    *
    * @param {Owner} owner
    * @param {Copy} copy
    */
   put({ identity }, copy) {
+    if (!this.#taken.delete(identity)) return;
     const bytes = sizeOf(identity, copy);
     const isFull = this.#young.size >= KEYS_MAX / 2 || this.#youngBytes + bytes > BYTES_MAX / 2;
     if (isFull) {
@@ -60,5 +87,5 @@ export class Copies {
  * @param {Copy} copy
  */
 function sizeOf(identity, copy) {
-  return ENTRY_BYTES + 2 * (identity.length + (copy.text?.length ?? 0));
+  return ENTRY_BYTES + 2 * (identity.length + (copy.text?.length ?? 0)) + copy.header.memoryBytes;
 }

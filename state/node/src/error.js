@@ -12,6 +12,14 @@ export class StateError extends Error {
   }
 }
 
+/** Marks a failure of a job's or a message's own function, which gets a longer backoff than an outage. No application sees it. */
+export class HandlerError extends Error {
+  /** @param {unknown} cause whatever the function has thrown */
+  constructor(cause) {
+    super("the handler has failed", { cause });
+  }
+}
+
 /**
  * Returns the error of a call that has sent no write.
  *

@@ -1,21 +1,29 @@
 // The store for unit tests. It does what the SQL statements do, and all code above them stays the same.
 
 /** @import { Text } from "./change.js" */
-/** @import { Argument, Result, Statement } from "./database.js" */
+/** @import { Result, Statement } from "./database.js" */
+/** @import { Runnable } from "./memory_runner.js" */
 
 /** @typedef {{ epoch: bigint, version: bigint, text: Text }} Row */
 
 /** No agent sends this epoch, because each of a cluster contains a log index, and is at least 4096. */
 export const TEST_EPOCH = 1n;
 
+/** @type {WeakMap<object, MemoryStore>} the store of each State that has one */
+export const storesByState = new WeakMap();
+
 /** A MemoryStore stands in for a pool. Its rows outlive a State, as those of a database do. */
 export class MemoryStore {
   /** @type {Map<string, MemoryDatabase>} */
   #tables = new Map();
+  /** @type {Map<string, Runnable>} by kind */
+  runnables = new Map();
+  /** @type {Set<() => void>} */
+  onWrite = new Set();
 
   /** @param {string} table */
   databaseOf(table) {
-    const database = this.#tables.get(table) ?? new MemoryDatabase();
+    const database = this.#tables.get(table) ?? new MemoryDatabase(this.onWrite);
     this.#tables.set(table, database);
     return database;
   }
@@ -23,8 +31,14 @@ export class MemoryStore {
 
 /** It uses no timer, so it also works under a fake clock. */
 class MemoryDatabase {
-  /** @type {Map<Argument, Row>} by identity */
+  /** @type {Map<string, Row>} by identity */
   #rows = new Map();
+  #onWrite;
+
+  /** @param {Set<() => void>} onWrite */
+  constructor(onWrite) {
+    this.#onWrite = onWrite;
+  }
 
   /**
    * @param {Statement} statement
@@ -39,7 +53,13 @@ class MemoryDatabase {
         return { rows: this.#load(args), count: 0 };
       case "write":
         return { rows: [], count: this.#write(args) };
+      case "list":
+        return { rows: this.#list(args), count: 0 };
+      case "describe":
+        return { rows: [["text"]], count: 0 };
       case "create":
+      case "identify":
+      case "mark":
         return { rows: [], count: 0 };
     }
   }
@@ -71,6 +91,22 @@ class MemoryDatabase {
     if (!row || row.epoch !== epoch || row.version !== version) return 0;
     row.text = text;
     row.version += 1n;
+    for (const listener of this.#onWrite) listener();
     return 1;
   }
+
+  /** @param {any[]} args */
+  #list([after, end, limit]) {
+    const rows = [...this.#rows].filter(([identity]) => compareBytes(identity, after) > 0 && compareBytes(identity, end) < 0);
+    rows.sort(([a], [b]) => compareBytes(a, b));
+    return rows.slice(0, limit).map(([identity, row]) => [identity, row.text]);
+  }
+}
+
+/**
+ * @param {string} a
+ * @param {string} b
+ */
+function compareBytes(a, b) {
+  return Buffer.compare(Buffer.from(a), Buffer.from(b));
 }

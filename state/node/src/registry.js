@@ -1,95 +1,75 @@
-// Knows the States that are open in this process.
+// Knows the States that are open in this process, and refuses one that would disturb another.
 
 /** @import { Turns } from "./turns.js" */
 import { MemoryStore } from "./memory.js";
 
+/**
+ * @typedef {object} Entry
+ * @property {object} pool
+ * @property {string} table its name
+ * @property {string} tableId empty in memory, or if the table has none
+ * @property {string} kind
+ * @property {Turns | undefined} turns only with a deadline
+ * @property {boolean} hasAlarms whether it has a deadline, jobs or messages
+ */
+
 /** @type {WeakMap<object, Set<string>>} the tables and kinds that each pool has a State for */
 const namesByPool = new WeakMap();
 
-/** @type {Map<string, number>} how many pools have a State for a table and kind */
-const poolCounts = new Map();
+/** @type {Set<string>} the same for all pools, with each table's ID */
+export const namesWithId = new Set();
 
-/** @type {Map<string, { table: string, turns: Turns }[]>} the States with a deadline by their kind, the latest last */
-const timedByKind = new Map();
+/** @type {Set<Entry>} the States with alarms */
+const timed = new Set();
 
 /**
  * Adds a State, and returns the function that removes it.
  *
- * @param {object} pool
- * @param {string} table
- * @param {string} kind
- * @param {Turns | undefined} turns only with a deadline
+ * @param {Entry} entry
  * @returns {() => void}
  */
-export function register(pool, table, kind, turns) {
-  if (!turns) return reserveName(pool, table, kind);
+export function register(entry) {
+  const { pool, table, tableId, kind, hasAlarms } = entry;
+  const name = `${table}/${kind}`;
+  const nameWithId = `${name}/${tableId}`;
+  const names = namesByPool.get(pool) ?? new Set();
 
-  const timed = timedByKind.get(kind) ?? [];
-  // The hook's response for one table would end the alarm of the other.
-  if (timed.some((other) => other.table !== table)) {
-    throw new TypeError(`the kind ${kind} already has a deadline in another table, and a key has only one alarm`);
+  // Each would keep copies, and a read would miss the other's writes.
+  if (names.has(name) || namesWithId.has(nameWithId)) {
+    throw new TypeError(`the kind ${kind} already has a State in ${table}: open it once and share it, close the first, or use another table`);
   }
-  const freeName = reserveName(pool, table, kind);
-  const entry = { table, turns };
-  timed.push(entry);
-  timedByKind.set(kind, timed);
+  // The one that lacks a key's deadline or jobs would end the other's alarm.
+  if (hasAlarms && [...timed].some((other) => sharesAlarms(entry, other))) {
+    throw new TypeError(`the kind ${kind} already has a deadline in another table, or jobs or messages, and a key has only one alarm`);
+  }
+
+  namesByPool.set(pool, names.add(name));
+  if (tableId) namesWithId.add(nameWithId);
+  if (hasAlarms) timed.add(entry);
   return () => {
-    timed.splice(timed.indexOf(entry), 1);
-    freeName();
+    names.delete(name);
+    namesWithId.delete(nameWithId);
+    timed.delete(entry);
   };
 }
 
 /**
- * Returns the turns of the latest State of a kind, because each test may open a new one and close none.
+ * A store in memory stands in for the database, and each test may open one and close none.
+ *
+ * @param {Entry} a
+ * @param {Entry} b
+ */
+function sharesAlarms(a, b) {
+  const isStandIn = a.table === b.table && (a.pool instanceof MemoryStore || b.pool instanceof MemoryStore);
+  return a.kind === b.kind && !isStandIn;
+}
+
+/**
+ * Returns the turns of the State of a kind that was last opened or called, which is that of the running test.
  *
  * @param {string} kind
  */
 export function turnsOf(kind) {
-  return timedByKind.get(kind)?.at(-1)?.turns;
-}
-
-/**
- * Reserves a table and kind for a State, and returns the function that frees them.
- * Two States for the same rows would each keep copies, and a read would miss the other's writes.
- *
- * @param {object} pool
- * @param {string} table
- * @param {string} kind
- */
-function reserveName(pool, table, kind) {
-  const name = `${table}/${kind}`;
-  const names = namesByPool.get(pool) ?? new Set();
-  if (names.has(name)) {
-    throw new TypeError(`the kind ${kind} already has a State in ${table}: open it once and share it, or use another table`);
-  }
-  namesByPool.set(pool, names.add(name));
-  if (pool instanceof MemoryStore) {
-    return () => names.delete(name); // no other store has its rows
-  }
-
-  // The other pool may reach another database, so this is no error.
-  if (countPools(name, 1) > 1) {
-    process.emitWarning(
-      `the kind ${kind} already has a State in ${table}, on another pool: if both use one database, ` +
-      "their reads are stale. Open it once and share it, or close the first",
-      "StateWarning",
-    );
-  }
-  return () => {
-    names.delete(name);
-    countPools(name, -1);
-  };
-}
-
-/**
- * Changes the number of pools that have a name, and returns it.
- *
- * @param {string} name
- * @param {1 | -1} change
- */
-function countPools(name, change) {
-  const count = (poolCounts.get(name) ?? 0) + change;
-  if (count === 0) poolCounts.delete(name);
-  else poolCounts.set(name, count);
-  return count;
+  const candidates = [...timed].flatMap((entry) => (entry.kind === kind && entry.turns) || []);
+  return candidates.sort((a, b) => a.lastUse - b.lastUse).at(-1);
 }

@@ -2,11 +2,21 @@
 // testing.d.ts documents the API.
 
 /** @import { MemoryStore as Store } from "../index.js" */
-import { MemoryStore, TEST_EPOCH } from "./memory.js";
+import { MemoryStore, storesByState, TEST_EPOCH } from "./memory.js";
+import { MemoryRunner } from "./memory_runner.js";
 
 /** @returns {Store} */
 export function memory() {
   return /** @type {any} the declared type is opaque */ (new MemoryStore());
+}
+
+/** @param {object} storeOrState */
+export async function runJobs(storeOrState) {
+  const store = storesByState.get(storeOrState) ?? storeOrState;
+  if (!(store instanceof MemoryStore)) {
+    throw new TypeError("runJobs takes the result of memory(), or a State that was opened on it: with a pool, berth agent runs the jobs");
+  }
+  await new MemoryRunner(store).run();
 }
 
 /**

@@ -8,6 +8,7 @@ from ._owner import Owner
 from ._table import Copy
 
 ENTRY_BYTES = 400  # for the objects around the two strings
+TOKEN_BYTES = 300  # for a job, a message or a receipt, besides its JSON
 
 
 class Copies:
@@ -15,6 +16,7 @@ class Copies:
         self._guard = threading.Lock()
         self._copies: OrderedDict[str, Copy] = OrderedDict()  # least recently used first
         self._bytes = 0
+        self._taken: set[str] = set()  # the keys whose copy is in use, and may be put back
 
     def take(self, owner: Owner) -> Copy | None:
         """Removes a key's copy, and returns it if it has the owner's epoch.
@@ -22,15 +24,26 @@ class Copies:
         Under any other epoch, another process may have changed the row.
         """
         with self._guard:
+            self._taken.add(owner.identity)
             copy = self._copies.pop(owner.identity, None)
             if copy is None:
                 return None
             self._bytes -= _size_of(owner.identity, copy)
         return copy if copy.epoch == owner.epoch else None
 
-    def put(self, owner: Owner, copy: Copy) -> None:
-        """Adds the copy of a key that has none."""
+    def drop(self, identity: str) -> None:
+        """Discards a key's copy, even one that is in use."""
         with self._guard:
+            self._taken.discard(identity)
+            if copy := self._copies.pop(identity, None):
+                self._bytes -= _size_of(identity, copy)
+
+    def put(self, owner: Owner, copy: Copy) -> None:
+        """Follows take, and adds a key's copy, unless that was dropped in between."""
+        with self._guard:
+            if owner.identity not in self._taken:
+                return
+            self._taken.remove(owner.identity)
             self._copies[owner.identity] = copy
             self._bytes += _size_of(owner.identity, copy)
             while self._bytes > COPIES_BYTES_MAX:
@@ -40,11 +53,16 @@ class Copies:
     def clear(self) -> None:
         with self._guard:
             self._copies.clear()
+            self._taken.clear()
             self._bytes = 0
 
 
 def _size_of(identity: str, copy: Copy) -> int:
-    return ENTRY_BYTES + _size_of_string(identity) + _size_of_string(copy.text or "")
+    strings = _size_of_string(identity) + _size_of_string(copy.text or "")
+    header = copy.header
+    tokens = len(header.texts) + len(header.receipts)
+    # A character of an entry may take four bytes, and an ID is there twice.
+    return ENTRY_BYTES + strings + tokens * TOKEN_BYTES + 5 * header.entries_bytes
 
 
 def _size_of_string(text: str) -> int:

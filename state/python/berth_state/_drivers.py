@@ -12,7 +12,7 @@ from typing import Any
 
 from ._error import class_of, database_error
 from ._log import logger
-from ._sql import MYSQL, MYSQL_LOCK_TIMEOUTS, POSTGRES, number_arguments
+from ._sql import MYSQL, MYSQL_LOCK_TIMEOUTS, POSTGRES, READS, number_arguments
 from ._steps import Query, Result
 
 POSTGRES_IDLE = 0  # libpq's PQTRANS_IDLE
@@ -32,13 +32,15 @@ class Driver:
 
     def execute(self, connection: Any, query: Query) -> Result:
         with connection.cursor() as cursor:
-            if query.statement == "load":
+            is_read = query.statement in READS
+            if is_read:
                 self._reset_decoders(cursor)
             cursor.execute(self._sql_for(cursor, query), query.arguments)
-            row = cursor.fetchone() if query.statement == "load" else None
-            if isinstance(row, dict):  # connect has chosen that form of rows
-                row = tuple(row.values())
-            return Result(row, cursor.rowcount)
+            if not is_read:
+                return Result(changed_rows=cursor.rowcount)
+            # connect may have chosen dicts as the form of rows.
+            rows = [tuple(r.values()) if isinstance(r, dict) else r for r in cursor.fetchall()]
+            return Result(rows=rows)
 
     def is_in_transaction(self, connection: Any) -> bool:
         """Each driver has the status from the last response, so this costs no round trip."""
@@ -78,6 +80,8 @@ class Psycopg3(Driver):
 
 
 class PyMySQL(Driver):
+    _has_warned = False
+
     def prepare(self, connection: Any) -> None:
         connection.autocommit(True)
         self._limit_waits_for_locks(connection)
@@ -102,10 +106,21 @@ class PyMySQL(Driver):
 
     def _limit_waits_for_locks(self, connection: Any) -> None:
         """read_timeout only closes the socket, which a server that waits does not notice."""
-        if seconds := getattr(connection, "_read_timeout", None):
-            # A proxy may reject these settings, and the State works without them.
-            with suppress(Exception), connection.cursor() as cursor:
+        seconds = getattr(connection, "_read_timeout", None)
+        if not seconds:
+            return
+        try:
+            with connection.cursor() as cursor:
                 cursor.execute(MYSQL_LOCK_TIMEOUTS.format(seconds=math.ceil(seconds)))
+        except Exception as error:
+            # A proxy may reject these settings, and the State works without them.
+            if not self._has_warned:
+                self._has_warned = True
+                logger.warning(
+                    "cannot set the lock timeouts, so a locked row can fill the server with "
+                    "connections: set innodb_lock_wait_timeout to read_timeout there: %r",
+                    error,
+                )
 
 
 DRIVERS: dict[str, type[Driver]] = {"psycopg2": Psycopg2, "psycopg": Psycopg3, "pymysql": PyMySQL}
@@ -127,25 +142,22 @@ def driver_of(connect: Callable[[], Any], table: str) -> Driver:
         raise database_error("connect", error, is_sent=False) from error
     if first is second:
         raise TypeError(f"connect must return a new connection each time: {ADVICE}")
-    _warn_of_pool(first)
+    # psycopg_pool marks its connections, and does not replace one that its borrower closes.
+    is_from_pool = getattr(first, "_pool", None) is not None
     close(first)
     close(second)
+    if is_from_pool:
+        raise TypeError(
+            "connect takes its connections from a pool, which the State would drain: "
+            "open new ones. In Django, pass "
+            "lambda: connection.Database.connect(**connection.get_connection_params())"
+        )
 
     for base in first.__class__.__mro__:
         package = base.__module__.partition(".")[0]
         if package in DRIVERS:
             return DRIVERS[package](table)
     raise TypeError(f"connect has returned a {class_of(first)}, which is not supported: {ADVICE}")
-
-
-def _warn_of_pool(connection: Any) -> None:
-    """psycopg_pool marks its connections, and does not replace one that its borrower closes."""
-    if getattr(connection, "_pool", None) is not None:
-        logger.warning(
-            "connect takes its connections from a pool, which the State will drain: open new ones. "
-            "In Django, pass "
-            "lambda: connection.Database.connect(**connection.get_connection_params())"
-        )
 
 
 def close(connection: Any) -> None:

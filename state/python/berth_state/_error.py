@@ -1,5 +1,7 @@
 """The error of a call that has failed through no fault of its caller."""
 
+ERROR_LENGTH_MAX = 2000
+
 
 class StateError(Exception):
     """Fail the request. If may_be_stored is true, do not repeat or undo its change.
@@ -44,6 +46,11 @@ def database_error(statement: str, cause: Exception, *, is_sent: bool) -> StateE
 
 def reason_of(cause: Exception) -> str:
     return str(cause).strip() or type(cause).__name__
+
+
+def text_of(error: BaseException) -> str:
+    """Describes an error for the agent."""
+    return f"{type(error).__name__}: {error}"[:ERROR_LENGTH_MAX]
 
 
 def class_of(value: object) -> str:

@@ -3,7 +3,7 @@
 import threading
 
 from ._error import closed_error
-from ._turns import Turn
+from ._turns import Turn, is_in_turn
 
 
 class Gate:
@@ -17,10 +17,15 @@ class Gate:
     def enter(self, own: Turn | None) -> None:
         """own is the turn in the call's headers. close lets on_deadline finish its turn."""
         with self._guard:
-            is_in_turn = own is not None and not own.has_ended
-            if not self._is_open and not is_in_turn:
+            if not self._is_open and not is_in_turn(own):
                 raise closed_error(self._kind)
             self._running += 1
+
+    def __enter__(self) -> None:
+        """A with statement follows enter, and ends with leave."""
+
+    def __exit__(self, *_: object) -> None:
+        self.leave()
 
     def leave(self) -> None:
         with self._guard:

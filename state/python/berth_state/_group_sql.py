@@ -61,9 +61,13 @@ SHARED: dict[Statement, str] = {
         SELECT n, n IN (SELECT n FROM changed) FROM locked""",
 }
 
-# The codes of a failed connection or server. They concern all rows, and some can follow the commit.
+# With a header or the number of its steps, a row is no JSON.
+SHARED_WITH_PREFIXES = {name: sql.replace(".value::json", ".value") for name, sql in SHARED.items()}
+
+# The codes that concern all rows: a failed connection or server, a read-only one (25), and a
+# missing table or column (42). Some can follow the commit.
 # 40003 is "statement completion unknown".
-_FAILURES = re.compile("08|28|3D|40003|53|57P|58|XX")
+_FAILURES = re.compile("08|25|28|3D|40003|42P01|42703|53|57P|58|XX")
 
 
 def is_rejection(error: BaseException | None) -> bool:

@@ -1,8 +1,6 @@
 """Rule 1 for threads: one lock for each key."""
 
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from weakref import WeakValueDictionary
 
 from ._error import not_stored
@@ -15,14 +13,24 @@ class Locks:
         # A lock exists only while a thread holds it or waits for it.
         self._locks: WeakValueDictionary[str, threading.Lock] = WeakValueDictionary()
 
-    @contextmanager
-    def hold(self, identity: str) -> Iterator[None]:
+    def hold(self, identity: str) -> "Held":
+        """Waits for the lock. Pass the result to a with statement."""
         with self._guard:
             lock = self._locks.setdefault(identity, threading.Lock())
         # Nothing can interrupt the holder's statement. If that hangs, the other threads stay free.
         if not lock.acquire(timeout=TIMEOUT_SECONDS):
             raise not_stored(f"{identity} is still busy after {TIMEOUT_SECONDS} s")
-        try:
-            yield
-        finally:
-            lock.release()
+        return Held(lock)
+
+
+class Held:
+    """Is no generator, because contextmanager would add a tenth to a small update."""
+
+    def __init__(self, lock: "threading.Lock | threading.Semaphore") -> None:
+        self._lock = lock
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, *_: object) -> None:
+        self._lock.release()

@@ -1,7 +1,7 @@
 """The store for tests. It stands in for the statements of _sql.py, and for nothing above them."""
 
 import threading
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ._change import Text
 from ._steps import Query, Result
@@ -22,6 +22,8 @@ class Memory:
     def __init__(self) -> None:
         self.guard = threading.Lock()
         self.tables: dict[str, dict[str, Row]] = {}
+        # For run_jobs: the last State of each kind that has the option jobs or messages.
+        self.states: dict[str, Any] = {}
 
 
 class MemoryDatabase:
@@ -40,7 +42,12 @@ class MemoryDatabase:
             if query.statement == "claim":
                 return self._claim(*query.arguments)
             if query.statement == "load":
-                return Result(row=self._rows.get(*query.arguments))
+                row = self._rows.get(*query.arguments)
+                return Result(rows=[row] if row else [])
+            if query.statement == "list":
+                return self._list(*query.arguments)
+            if query.statement == "describe":
+                return Result(rows=[("text",)])
             return self._write(*query.arguments)
 
     def _claim(self, identity: str, epoch: int) -> Result:
@@ -54,6 +61,11 @@ class MemoryDatabase:
             return Result(changed_rows=0)
         self._rows[identity] = Row(epoch, version + 1, value)
         return Result(changed_rows=1)
+
+    def _list(self, after: str, end: str, limit: int) -> Result:
+        """Code points have the same order as their UTF-8."""
+        identities = sorted(identity for identity in self._rows if after < identity < end)
+        return Result(rows=[(name, self._rows[name].value) for name in identities[:limit]])
 
 
 class AsyncMemoryDatabase:

@@ -1,17 +1,17 @@
 """Lets threads and asyncio share the functions that have the rules.
 
 Such a function does no I/O. It yields a step, such as a Query, where it would wait, and gets
-the Result or the StateError back.
+the result or the error back.
 """
 
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Awaitable, Callable, Generator, Sequence
 from typing import Any, NamedTuple, TypeVar
 
-from ._error import StateError
 from ._sql import Statement
 
 R = TypeVar("R")
 S = TypeVar("S")
+V = TypeVar("V")
 
 
 class Query(NamedTuple):
@@ -21,20 +21,21 @@ class Query(NamedTuple):
 
 
 class Result(NamedTuple):
-    row: tuple[Any, ...] | None = None  # of a load
+    rows: Sequence[Sequence[Any]] = ()  # of a statement that reads
     changed_rows: int = 0
+    reply: dict[str, Any] | None = None  # of the agent
 
 
 Steps = Generator[Query, Result, R]
 
 
-def run(steps: Generator[S, Result, R], perform: Callable[[S], Result]) -> R:
+def run(steps: Generator[S, V, R], perform: Callable[[S], V]) -> R:
     try:
         step = next(steps)
         while True:
             try:
                 result = perform(step)
-            except StateError as error:
+            except Exception as error:
                 step = steps.throw(error)
             else:
                 step = steps.send(result)
@@ -43,13 +44,13 @@ def run(steps: Generator[S, Result, R], perform: Callable[[S], Result]) -> R:
         return value
 
 
-async def run_async(steps: Generator[S, Result, R], perform: Callable[[S], Awaitable[Result]]) -> R:
+async def run_async(steps: Generator[S, V, R], perform: Callable[[S], Awaitable[V]]) -> R:
     try:
         step = next(steps)
         while True:
             try:
                 result = await perform(step)
-            except StateError as error:
+            except Exception as error:
                 step = steps.throw(error)
             else:
                 step = steps.send(result)

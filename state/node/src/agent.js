@@ -1,0 +1,225 @@
+// What a State needs from the agent that has started its process.
+//
+// A copy in memory is current only while two things hold:
+//
+//   1. No other process of the service writes the row. The agent lets only one serve.
+//   2. The key has not moved. The agent says when an epoch ends.
+//
+// Opening a State takes nothing, so any process may import its module. Its first call asks for the right to serve.
+
+/** @import { Copies } from "./copies.js" */
+/** @import { Frame, Handler } from "./link.js" */
+/** @import { Owner } from "./owner.js" */
+import { notStored } from "./error.js";
+import { Link } from "./link.js";
+import { TEST_EPOCH } from "./memory.js";
+
+/**
+ * A Session is what holds for one link.
+ *
+ * @typedef {object} Session
+ * @property {Link} link
+ * @property {"none" | "lent" | "own"} right to serve; the agent can take a lent one away
+ * @property {bigint} endedMax no higher epoch has ended
+ */
+
+/** Returns the address of the agent's link, or undefined if no agent has started this process. */
+export function findAgent() {
+  const { BERTH_LINK_URL: url, BERTH_AGENT_RUN: run } = process.env;
+  if (!url && run) {
+    throw new TypeError(
+      "this berth-state needs a newer berth agent, which sets BERTH_LINK_URL: " +
+      'see the upgrade step "Upgrade the agent before the library" in berth\'s CHANGELOG.md',
+    );
+  }
+  return url ? new URL(url) : undefined;
+}
+
+export class Agent {
+  #url;
+  #kind;
+  #copies;
+  /** @type {Frame} */
+  #hello = {};
+  /** @type {Handler} */
+  #handle = () => ({});
+  /** @type {Session | undefined} */
+  #session;
+  /** @type {Map<boolean, Promise<void>>} */
+  #taking = new Map();
+  /** @type {(identity: string) => void} is called when a key's epoch has ended */
+  onEnded = () => {};
+
+  /**
+   * @param {URL | undefined} url undefined in a test or a script, which has no agent
+   * @param {string} kind
+   * @param {Copies} copies
+   */
+  constructor(url, kind, copies) {
+    this.#url = url;
+    this.#kind = kind;
+    this.#copies = copies;
+  }
+
+  /** Is false in a test or a script. */
+  get exists() {
+    return this.#url !== undefined;
+  }
+
+  /**
+   * Tells the agent of the State, so that a deadline needs no request first.
+   *
+   * @param {{ table: string, tableId: string, steps: number, hasDeadline: boolean, hasJobs?: boolean, jobs?: string[] }} state
+   * @param {Handler} handle gets the calls that run the user's code
+   */
+  open(state, handle) {
+    this.#hello = { kind: this.#kind, ...state };
+    this.#handle = handle;
+    if (this.#url) this.#connect();
+  }
+
+  close() {
+    this.#session?.link.close();
+  }
+
+  /** @param {boolean} isForAgent whether the agent has caused a call, as for a deadline or a job */
+  lacksRight(isForAgent) {
+    if (!this.#url) return false;
+    const right = this.#session?.link.isClosed ? "none" : this.#session?.right;
+    return isForAgent ? right === "none" : right !== "own";
+  }
+
+  /**
+   * The first calls of all keys share one call to the agent.
+   *
+   * @param {boolean} isForAgent
+   */
+  takeRight(isForAgent) {
+    const taking = this.#taking.get(isForAgent) ?? this.#askForRight(isForAgent).finally(() => this.#taking.delete(isForAgent));
+    this.#taking.set(isForAgent, taking);
+    return taking;
+  }
+
+  /** @param {boolean} isForAgent */
+  async #askForRight(isForAgent) {
+    const session = this.#connect();
+    const call = { op: "serve", tableId: this.#hello.tableId, forRequest: !isForAgent };
+    const { epoch = 0 } = await ask(session, call, `cannot serve the kind ${this.#kind}`);
+    raiseEnded(session, BigInt(epoch));
+    // Another process may have served since the previous link.
+    if (session.right === "none") this.#copies.clear();
+    if (session.right !== "own") session.right = isForAgent ? "lent" : "own";
+  }
+
+  /**
+   * A new key has a higher epoch than all that have ended, so its load needs no call.
+   *
+   * @param {Owner} owner
+   * @returns {Promise<boolean>}
+   */
+  async hasEnded(owner) {
+    const session = this.#session;
+    if (!session || owner.epoch > session.endedMax) return false;
+    const reply = await ask(session, { op: "check", ...this.#fieldsOf(owner) }, `cannot check the epoch of ${owner.identity}`);
+    return reply.hasEnded === true;
+  }
+
+  /**
+   * @param {Owner} owner
+   * @param {number} at
+   * @param {"at" | "jobsAt"} field the first is for a deadline, and the second for a job or a message
+   */
+  async setAlarm(owner, at, field = "at") {
+    if (!this.#url && owner.epoch === TEST_EPOCH) return; // the test calls State.alarm or runJobs in the agent's place
+    await ask(this.#connect(), { op: "alarm", ...this.#fieldsOf(owner), [field]: at }, `cannot set the alarm of ${owner.identity}`);
+  }
+
+  /**
+   * @param {Owner} owner
+   * @param {object} report of the stored jobs and messages
+   */
+  report(owner, report) {
+    this.#session?.link.send({ op: "stored", ...this.#fieldsOf(owner), report });
+  }
+
+  /**
+   * Returns once a key has begun to stop, or with an error once the link has closed.
+   *
+   * @param {Owner} owner that has been read
+   * @returns {Promise<{ error?: string }>}
+   */
+  outlast(owner) {
+    const { link } = /** @type {Session} */ (this.#session);
+    return link.callInBackground({ op: "outlast", ...this.#fieldsOf(owner) });
+  }
+
+  /**
+   * Has the owner of each key load it.
+   *
+   * @param {string[]} keys
+   * @returns {Promise<{ failures?: number, failure?: string }>}
+   */
+  sweep(keys) {
+    return ask(this.#connect(), { op: "sweep", tableId: this.#hello.tableId, keys }, `cannot sweep the kind ${this.#kind}`);
+  }
+
+  /**
+   * @param {Frame} call of the agent
+   * @returns {Owner}
+   */
+  ownerIn({ key, epoch }) {
+    return { identity: `${this.#kind}/${key}`, epoch: BigInt(epoch) };
+  }
+
+  /** @param {Owner} owner */
+  #fieldsOf({ identity, epoch }) {
+    return { key: identity.slice(this.#kind.length + 1), epoch: String(epoch) };
+  }
+
+  /** Returns the session, which is a new one if the link has closed. */
+  #connect() {
+    if (!this.#url) {
+      throw new TypeError("a deadline, a job, a message or a sweep needs berth agent, which has not started this process: call the State in your service");
+    }
+    if (this.#session && !this.#session.link.isClosed) return this.#session;
+    const link = new Link(this.#url, this.#hello, (call, signal) => this.#onCall(session, call, signal));
+    /** @type {Session} */
+    const session = { link, right: "none", endedMax: 0n };
+    this.#session = session;
+    return session;
+  }
+
+  /**
+   * @param {Session} session
+   * @param {Frame} call
+   * @param {AbortSignal} signal
+   */
+  #onCall(session, call, signal) {
+    if (call.op === "table") return { tableId: this.#hello.tableId };
+    if (call.op !== "ended") return this.#handle(call, signal);
+    const { identity, epoch } = this.ownerIn(call);
+    raiseEnded(session, epoch);
+    this.#copies.drop(identity);
+    this.onEnded(identity);
+    return {};
+  }
+}
+
+/**
+ * @param {Session} session
+ * @param {Frame} call
+ * @param {string} failure
+ */
+async function ask({ link }, call, failure) {
+  const reply = await link.call(call);
+  if (reply.error) throw notStored(`${failure}: ${reply.error}`);
+  return reply;
+}
+
+/**
+ * @param {Session} session
+ * @param {bigint} epoch
+ */
+function raiseEnded(session, epoch) {
+  if (epoch > session.endedMax) session.endedMax = epoch;
+}

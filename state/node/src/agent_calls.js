@@ -1,0 +1,50 @@
+// Handles the agent's calls for a key. berth's docs/internals/link.md and jobs.md have the frames.
+
+/** @import { Alarm } from "./alarm.js" */
+/** @import { Row } from "./change.js" */
+/** @import { Jobs } from "./jobs.js" */
+/** @import { Keys } from "./keys.js" */
+/** @import { Frame } from "./link.js" */
+/** @import { Messages, Outcome } from "./messages.js" */
+/** @import { Owner } from "./owner.js" */
+/** @import { Turns } from "./turns.js" */
+import { NEVER } from "./alarm.js";
+import { HandlerError } from "./error.js";
+import { describe } from "./link.js";
+
+/**
+ * @param {{ keys: Keys, alarm: Alarm | undefined, turns: Turns | undefined, jobs: Jobs | undefined, messages: Messages | undefined }} state
+ * @param {Owner} owner
+ * @param {Frame} call
+ * @param {AbortSignal} signal
+ * @returns {Promise<Frame>}
+ */
+export async function serveAgent({ keys, alarm, turns, jobs, messages }, owner, call, signal) {
+  const { op } = call;
+  if (op === "deadline" && turns) return timesOf(await turns.handleAlarm(owner, call.identity, signal), alarm);
+  if (op === "deadline" && jobs) return timesOf(await keys.call(owner, undefined, "end"), alarm);
+  if (op === "visit") return timesOf(await keys.call(owner, undefined, "visit"), alarm); // the load stores the new steps
+  if (op === "receive" && messages) return { ack: ackOf(await messages.receive(owner, call.delivery)) };
+
+  if (op === "run" && jobs) await jobs.run(owner, call.token, call.attempt, signal);
+  else if (op === "amend" && jobs) await jobs.amend(owner, call.amendments);
+  else throw new TypeError(`this State has no call ${op}`);
+  return {};
+}
+
+/**
+ * Returns what the key's alarm must cover.
+ *
+ * @param {Row} row
+ * @param {Alarm | undefined} alarm
+ */
+function timesOf({ text, header }, alarm) {
+  const at = alarm?.deadlineOf(text) ?? NEVER;
+  return { at: at === NEVER ? undefined : at, jobsAt: header.earliest === NEVER ? undefined : header.earliest };
+}
+
+/** @param {Outcome} outcome */
+function ackOf({ applied, floor, error }) {
+  if (!error) return { applied, floor };
+  return { applied, failure: describe(error), isHandlerError: error instanceof HandlerError };
+}

@@ -1,0 +1,222 @@
+// The argument key of a change: checks its calls, and collects them in a new header.
+
+/** @import { Key as PublicKey } from "../index.js" */
+/** @import { Fields, Header } from "./header.js" */
+/** @import { Owner } from "./owner.js" */
+import { randomUUID } from "node:crypto";
+import { inspect, types } from "node:util";
+import { AHEAD_MAX_MS, EARLIEST } from "./alarm.js";
+import { Entry } from "./header.js";
+import { encode, isContainer } from "./value.js";
+
+// The limits of Go's packages jobs and placement.
+const NAME_BYTES_MAX = 64;
+const ID_BYTES_MAX = 512;
+const ARGS_BYTES_MAX = 64 << 10;
+const ENTRIES_BYTES_MAX = 1 << 20;
+const KEY_BYTES_MAX = 512;
+const KIND = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
+
+/** Half a surrogate pair would reach Go as another character. */
+const UNPAIRED_SURROGATE = /\p{Cs}/u;
+const CONTROL = /\p{Cc}/u;
+
+const SCHEDULE_OPTIONS = ["id", "at", "args"];
+
+/** A Draft is what one change has done to its key. A call that throws has done nothing. */
+export class Draft {
+  #owner;
+  #jobNames;
+  #isOpen = true;
+  /** @type {string | undefined} the value as JSON when the change called delete */
+  deletedText;
+
+  /**
+   * @param {Header} header before the change
+   * @param {Owner} owner
+   * @param {ReadonlySet<string> | undefined} jobNames undefined without the options jobs and messages
+   */
+  constructor(header, owner, jobNames) {
+    this.header = header;
+    this.#owner = owner;
+    this.#jobNames = jobNames;
+  }
+
+  close() {
+    this.#isOpen = false;
+  }
+
+  /**
+   * @param {string} usage
+   * @param {unknown[]} surplus JavaScript would ignore these arguments
+   */
+  checkCall(usage, surplus) {
+    if (!this.#isOpen) throw new TypeError(`key works only inside its change, so nothing would store this ${usage}`);
+    if (surplus.length > 0) throw new TypeError(`too many arguments: write ${usage}`);
+  }
+
+  /**
+   * @param {string} name
+   * @param {any} options
+   */
+  schedule(name, options = {}) {
+    if (!this.#jobNames?.has(name)) {
+      throw new TypeError(`the option jobs has no job ${inspect(name)}: pass { jobs: { async name(job) { ... } } } to State.open`);
+    }
+    // A Date has no fields, and so would mean "now".
+    const isOptions = isContainer(options) && !Array.isArray(options) && !types.isDate(options);
+    if (!isOptions || Object.keys(options).some((option) => !SCHEDULE_OPTIONS.includes(option))) {
+      throw new TypeError("the only options of schedule are id, at and args: write key.schedule(name, { args: { ... } })");
+    }
+    const { id, at, args } = /** @type {any} */ (options);
+    const others = id === undefined ? this.header : this.#withoutJob(id);
+    this.#add(others, { t: this.#newToken(), name, id, at: at === undefined ? Date.now() : toMilliseconds(at), args });
+  }
+
+  /** @param {string} id */
+  cancel(id) {
+    this.header = this.#withoutJob(id);
+  }
+
+  /**
+   * @param {string} kind
+   * @param {string} key
+   * @param {string} name
+   * @param {unknown} args
+   */
+  send(kind, key, name, args) {
+    if (!this.#jobNames) {
+      throw new TypeError("send needs the option messages or jobs, which lets a row have both: pass { messages: {} } to State.open");
+    }
+    checkReceiver(kind, key);
+    checkName("the name of a message", name);
+    const now = Date.now();
+    const stamp = Math.max(now, 1); // above the floor of a new key, even if a fake clock starts at zero
+    this.#add(this.header, { t: this.#newToken(), name, at: now, args, to: `${kind}/${key}`, stamp });
+  }
+
+  /** @param {object} value */
+  delete(value) {
+    this.deletedText = encode(value);
+    this.header = this.header.afterDelete();
+  }
+
+  /** @param {string} id */
+  #withoutJob(id) {
+    checkText("the id of a job", id, ID_BYTES_MAX);
+    return this.header.without((entry) => entry.id === id);
+  }
+
+  /**
+   * Only this has a limit, so that a full header can still record failures and become empty.
+   *
+   * @param {Header} others
+   * @param {Fields} fields
+   */
+  #add(others, fields) {
+    const entry = new Entry(fields, encode(fields));
+    const argsBytes = entry.bytes > ARGS_BYTES_MAX ? Buffer.byteLength(JSON.stringify(fields.args)) : 0;
+    if (argsBytes > ARGS_BYTES_MAX) {
+      throw new RangeError(`the args of ${fields.name} have ${argsBytes} bytes of JSON, and the limit is 64 KiB: store the data elsewhere, and pass its ID`);
+    }
+    const header = others.with(entry);
+    if (header.entriesBytes > ENTRIES_BYTES_MAX) {
+      throw new RangeError(
+        `the jobs and messages of ${this.#owner.identity} would have ${header.entriesBytes} bytes of JSON, and the limit is 1 MiB: ` +
+        "wait until some have finished, or use more keys",
+      );
+    }
+    this.header = header;
+  }
+
+  /** The runner tells from the epoch whether a job may have run before. */
+  #newToken() {
+    const uuid = randomUUID(); // far cheaper than randomBytes. Its first and last parts are 80 random bits.
+    return `${this.#owner.epoch}-${uuid.slice(0, 8)}${uuid.slice(24)}`;
+  }
+}
+
+/**
+ * The methods need no `this`, so a change may destructure them.
+ *
+ * @implements {PublicKey}
+ */
+export class Key {
+  /**
+   * @param {Draft} draft
+   * @param {object} value the change's first argument
+   */
+  constructor(draft, value) {
+    /** @type {PublicKey["schedule"]} */
+    this.schedule = (name, options, ...surplus) => {
+      draft.checkCall("key.schedule(name, { id, at, args })", surplus);
+      draft.schedule(name, options);
+    };
+    /** @type {PublicKey["cancel"]} */
+    this.cancel = (id, ...surplus) => {
+      draft.checkCall("key.cancel(id)", surplus);
+      draft.cancel(id);
+    };
+    /** @type {PublicKey["send"]} */
+    this.send = (kind, key, name, args, ...surplus) => {
+      draft.checkCall("key.send(kind, key, name, args)", surplus);
+      draft.send(kind, key, name, args);
+    };
+    /** @type {PublicKey["delete"]} */
+    this.delete = (...surplus) => {
+      draft.checkCall("key.delete()", surplus);
+      draft.delete(value);
+    };
+  }
+
+  /** A function such as add(counter, amount) would otherwise store "0[object Object]". */
+  [Symbol.toPrimitive]() {
+    throw new TypeError("the second argument of a change is no text or number, but has schedule, cancel, send and delete");
+  }
+}
+
+/**
+ * @param {string} what
+ * @param {unknown} name of a job or a message
+ */
+export function checkName(what, name) {
+  checkText(what, name, NAME_BYTES_MAX);
+}
+
+/**
+ * @param {string} what
+ * @param {unknown} text
+ * @param {number} bytesMax
+ */
+function checkText(what, text, bytesMax) {
+  if (typeof text !== "string" || text === "" || UNPAIRED_SURROGATE.test(text)) {
+    throw new TypeError(`${what} is ${inspect(text)}: pass a string that is not empty, and is valid Unicode`);
+  }
+  const bytes = Buffer.byteLength(text);
+  if (bytes > bytesMax) throw new RangeError(`${what} has ${bytes} bytes, and the limit is ${bytesMax}`);
+}
+
+/**
+ * No owner could take a message for an invalid identity, so it would stay for ever.
+ *
+ * @param {unknown} kind
+ * @param {string} key
+ */
+function checkReceiver(kind, key) {
+  if (typeof kind !== "string" || !KIND.test(kind)) {
+    throw new TypeError(`the receiver's kind ${inspect(kind)} is invalid: write key.send("wallet", "42", name, args), with the kind of a --route`);
+  }
+  checkText("the receiver's key", key, KEY_BYTES_MAX);
+  if (CONTROL.test(key)) throw new TypeError(`the receiver's key ${inspect(key)} has a control character`);
+}
+
+/** @param {unknown} time the option at */
+function toMilliseconds(time) {
+  const at = types.isDate(time) ? time.getTime() : time;
+  const now = Date.now();
+  // A delay or a number of seconds is before 2000. So is a fake clock that starts at zero.
+  const earliest = now < EARLIEST ? 0 : EARLIEST;
+  const isValid = typeof at === "number" && at >= earliest && at <= now + AHEAD_MAX_MS;
+  if (!isValid) throw new TypeError(`invalid at ${inspect(time)}: pass a Date, or milliseconds such as Date.now() + 60_000`);
+  return Math.ceil(at); // the agent takes whole milliseconds
+}

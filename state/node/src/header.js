@@ -1,0 +1,203 @@
+// The first line of a row that has jobs or messages, or has received a message:
+//
+//   j{"jobs":[{"t":"57344-3f…","name":"answer","at":1799000000000}],"receipts":[],"floor":0}
+//
+// berth's docs/internals/jobs.md has the fields, and Go's package jobs has the same operations.
+
+import { notStored } from "./error.js";
+
+/**
+ * The stored fields of a job, or with `to` of a message.
+ *
+ * @typedef {object} Fields
+ * @property {string} t the token
+ * @property {string} name
+ * @property {string | undefined} [id]
+ * @property {number} at
+ * @property {unknown} [args]
+ * @property {number | undefined} [tries]
+ * @property {string | undefined} [error]
+ * @property {string | undefined} [to]
+ * @property {number | undefined} [stamp]
+ * @property {boolean | undefined} [sent]
+ */
+
+/**
+ * What the runner changes in an entry.
+ *
+ * @typedef {Pick<Fields, "t" | "tries" | "error" | "stamp" | "sent"> & { at?: number, remove?: boolean }} Amendment
+ */
+
+/** For the objects around the text of an entry or a receipt. */
+const ENTRY_OVERHEAD_BYTES = 200;
+const RECEIPT_BYTES = 64;
+
+/** An Entry keeps its JSON, so a write prints only the entries that are new. It never changes. */
+export class Entry {
+  /**
+   * @param {Fields} fields
+   * @param {string} json of the fields
+   */
+  constructor(fields, json = JSON.stringify(fields)) {
+    this.token = fields.t;
+    this.id = fields.id;
+    this.at = fields.at;
+    this.isMessage = Boolean(fields.to);
+    this.json = json;
+    this.bytes = Buffer.byteLength(json);
+  }
+
+  /** @returns {Fields} a new copy, which the application may modify */
+  fields() {
+    return JSON.parse(this.json);
+  }
+
+  /** @param {Amendment} amendment its missing fields change nothing */
+  amended({ sent, at, tries, error, stamp }) {
+    const fields = this.fields();
+    if (sent) Object.assign(fields, { sent, args: undefined, tries: undefined, error: undefined });
+    if (at) fields.at = at;
+    if (tries) fields.tries = tries;
+    if (error) fields.error = error;
+    // A late amendment must not put the message below the receiver's floor again.
+    if (stamp) fields.stamp = Math.max(fields.stamp ?? 0, stamp);
+    return new Entry(fields);
+  }
+}
+
+/** A Header never changes, so a change that throws leaves nothing behind. Its methods return a new one. */
+export class Header {
+  static EMPTY = new Header([], [], 0);
+
+  /**
+   * @param {readonly Entry[]} entries in the order in which they were added
+   * @param {readonly string[]} receipts the tokens of the applied messages whose senders may not know that yet
+   * @param {number} floor the highest stamp of a message whose receipt is forgotten
+   */
+  constructor(entries, receipts, floor) {
+    this.entries = entries;
+    this.receipts = receipts;
+    this.floor = floor;
+    let earliest = Infinity;
+    let bytes = "[".length;
+    for (const entry of entries) {
+      if (entry.at < earliest) earliest = entry.at;
+      bytes += entry.bytes + ",".length;
+    }
+    /** The time of the first entry that becomes due, or Infinity. */
+    this.earliest = earliest;
+    /** The size of the entries as a JSON array. */
+    this.entriesBytes = bytes;
+  }
+
+  /** About what the header takes in memory. */
+  get memoryBytes() {
+    return 2 * this.entriesBytes + ENTRY_OVERHEAD_BYTES * this.entries.length + RECEIPT_BYTES * this.receipts.length;
+  }
+
+  /** @param {string} token */
+  find(token) {
+    return this.entries.findLast((entry) => entry.token === token); // a job that runs is usually a new one
+  }
+
+  /** @param {Entry} entry */
+  with(entry) {
+    return new Header(this.entries.concat(entry), this.receipts, this.floor);
+  }
+
+  /** @param {(entry: Entry) => boolean} isRemoved */
+  without(isRemoved) {
+    const kept = this.entries.filter((entry) => !isRemoved(entry));
+    return kept.length === this.entries.length ? this : new Header(kept, this.receipts, this.floor);
+  }
+
+  /** A message that is committed must arrive, and one that has arrived must not be applied again. So only the jobs go. */
+  afterDelete() {
+    return this.without((entry) => !entry.isMessage);
+  }
+
+  /** @param {Amendment[]} amendments one for an entry that is gone changes nothing */
+  amended(amendments) {
+    const byToken = new Map(amendments.map((amendment) => [amendment.t, amendment]));
+    const entries = [];
+    for (const entry of this.entries) {
+      const amendment = byToken.get(entry.token);
+      if (!amendment?.remove) entries.push(amendment ? entry.amended(amendment) : entry);
+    }
+    return new Header(entries, this.receipts, this.floor);
+  }
+
+  /** @param {string} token */
+  hasReceipt(token) {
+    return this.receipts.lastIndexOf(token) >= 0;
+  }
+
+  /** @param {string} token */
+  withReceipt(token) {
+    return new Header(this.entries, this.receipts.concat(token), this.floor);
+  }
+
+  /**
+   * A frozen sender may still hold a copy of these messages. Without their receipts, the floor refuses it.
+   *
+   * @param {Fields[]} messages
+   */
+  withoutReceipts(messages) {
+    const forgotten = new Set(messages.map((message) => message.t));
+    const floor = Math.max(this.floor, ...messages.map((message) => message.stamp ?? 0));
+    return new Header(this.entries, this.receipts.filter((token) => !forgotten.has(token)), floor);
+  }
+
+  /**
+   * Returns the column of a row. Without a header, that is the column of a State without jobs.
+   *
+   * @param {string | null} rest
+   */
+  before(rest) {
+    const isEmpty = this.entries.length === 0 && this.receipts.length === 0 && this.floor === 0;
+    if (isEmpty) return rest;
+    const entries = this.entries.map((entry) => entry.json).join(",");
+    return `j{"jobs":[${entries}],"receipts":${JSON.stringify(this.receipts)},"floor":${this.floor}}\n${rest ?? ""}`;
+  }
+}
+
+/** @param {string | null} column */
+export function hasHeader(column) {
+  return column?.startsWith("j") ?? false;
+}
+
+/**
+ * Undoes Header.before.
+ *
+ * @param {string} identity
+ * @param {string | null} column
+ * @returns {{ header: Header, rest: string | null }}
+ */
+export function splitHeader(identity, column) {
+  if (column === null || !hasHeader(column)) return { header: Header.EMPTY, rest: column };
+  const end = column.indexOf("\n");
+  const header = end < 0 ? undefined : parseHeader(column.slice(1, end));
+  if (!header) throw notStored(`the stored jobs and messages of ${identity} are invalid`);
+  return { header, rest: column.slice(end + 1) || null };
+}
+
+/**
+ * Returns undefined for an invalid header, which no change may overwrite.
+ *
+ * @param {string} line
+ */
+function parseHeader(line) {
+  try {
+    const stored = JSON.parse(line);
+    // Go prints an empty list as null.
+    /** @type {Fields[]} */
+    const jobs = stored.jobs ?? [];
+    const receipts = stored.receipts ?? [];
+    const floor = stored.floor ?? 0;
+    const hasValidEntries = jobs.every(({ t, at }) => typeof t === "string" && typeof at === "number");
+    const isValid = line.startsWith("{") && hasValidEntries && Array.isArray(receipts) && typeof floor === "number";
+    return isValid ? new Header(jobs.map((fields) => new Entry(fields)), receipts, floor) : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,138 @@
+// One connection to berth agent, with calls in both directions. berth's docs/internals/link.md has the protocol.
+
+import { connect } from "node:net";
+import { inspect, types } from "node:util";
+import { HandlerError } from "./error.js";
+
+/**
+ * A Frame is a line of JSON: a call, or without op the reply to the other side's call n.
+ *
+ * @typedef {Record<string, any>} Frame
+ * @typedef {(call: Frame, signal: AbortSignal) => Frame | Promise<Frame>} Handler aborts if the agent says stop
+ */
+
+const ERROR_LENGTH_MAX = 2000;
+
+export class Link {
+  isClosed = false;
+  #socket;
+  #handle;
+  #unread = "";
+  #lastN = 0;
+  /** @type {Map<number, (reply: Frame) => void>} the own calls that have no reply yet */
+  #awaited = new Map();
+  #callers = 0;
+  /** @type {Map<number, AbortController>} the agent's calls that are running */
+  #running = new Map();
+
+  /**
+   * @param {URL} url
+   * @param {Frame} hello
+   * @param {Handler} handle
+   */
+  constructor(url, hello, handle) {
+    this.#handle = handle;
+    // Not fetch, which would obey the application's proxy.
+    this.#socket = connect({ host: url.hostname, port: Number(url.port), noDelay: true }).setEncoding("utf8").unref();
+    this.#socket.on("data", (text) => this.#receive(String(text)));
+    this.#socket.on("error", (error) => this.close(error.message));
+    this.#socket.on("close", () => this.close());
+    this.send({ ...hello, secret: url.pathname.slice(1) });
+  }
+
+  /**
+   * Returns the agent's reply, which may have an error. The agent limits the time of each call.
+   *
+   * @param {Frame} call
+   * @returns {Promise<Frame>}
+   */
+  async call(call) {
+    if (this.#callers++ === 0) this.#socket.ref(); // only a caller keeps the process alive
+    const reply = await this.callInBackground(call);
+    if (--this.#callers === 0) this.#socket.unref();
+    return reply;
+  }
+
+  /**
+   * Is like call, but lets the process exit.
+   *
+   * @param {Frame} call
+   * @returns {Promise<Frame>}
+   */
+  callInBackground(call) {
+    if (this.isClosed) return Promise.resolve({ error: "the link to the agent has closed" });
+    const n = ++this.#lastN;
+    this.send({ ...call, n });
+    return new Promise((resolve) => this.#awaited.set(n, resolve));
+  }
+
+  /** @param {string} [reason] */
+  close(reason) {
+    const error = `the link to the agent has closed${reason ? ` (${reason})` : ""}`;
+    this.isClosed = true;
+    this.#socket.uncork();
+    this.#socket.destroy();
+    for (const resolve of this.#awaited.values()) resolve({ error });
+    this.#awaited.clear();
+    for (const controller of this.#running.values()) controller.abort(new Error(error));
+  }
+
+  /** @param {Frame} frame */
+  send(frame) {
+    if (this.isClosed) return;
+    // One commit can end many jobs. Their frames share a system call.
+    if (this.#socket.writableCorked === 0) {
+      this.#socket.cork();
+      process.nextTick(() => this.#socket.uncork());
+    }
+    this.#socket.write(`${JSON.stringify(frame)}\n`);
+  }
+
+  /** @param {string} text */
+  #receive(text) {
+    const lines = text.split("\n");
+    lines[0] = this.#unread + lines[0];
+    this.#unread = lines.pop() ?? "";
+    for (const line of lines) {
+      const frame = JSON.parse(line);
+      if (frame.op === "stop") this.#running.get(frame.n)?.abort(new Error("berth agent has told this job or onDeadline to stop"));
+      else if (frame.op) this.#reply(frame);
+      else this.#deliver(frame);
+    }
+  }
+
+  /** @param {Frame} reply */
+  #deliver(reply) {
+    this.#awaited.get(reply.n)?.(reply);
+    this.#awaited.delete(reply.n);
+  }
+
+  /** @param {Frame} call */
+  async #reply(call) {
+    const { n } = call;
+    const controller = new AbortController();
+    this.#running.set(n, controller);
+    try {
+      this.send({ ...(await this.#handle(call, controller.signal)), n });
+    } catch (error) {
+      this.send({ n, error: describe(error, call.op === "deadline"), isHandlerError: error instanceof HandlerError || undefined });
+    } finally {
+      this.#running.delete(n);
+    }
+  }
+}
+
+/**
+ * The result is never empty, which would mean success.
+ *
+ * @param {any} error whatever the user's code has thrown
+ * @param {boolean} withStack only the agent's log shows where onDeadline, a job or a message has failed
+ * @returns {string}
+ */
+export function describe(error, withStack = false) {
+  if (error instanceof HandlerError) return describe(error.cause, true);
+  const isError = error instanceof Error || types.isNativeError(error); // Jest has its own Error
+  if (!isError) return `thrown: ${inspect(error)}`.slice(0, ERROR_LENGTH_MAX);
+  const frames = withStack ? String(error.stack).split("\n").filter((line) => /^\s+at /.test(line)) : [];
+  return [`${error.name}: ${error.message}`, ...frames].join("\n").slice(0, ERROR_LENGTH_MAX);
+}

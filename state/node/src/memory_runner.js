@@ -1,0 +1,170 @@
+// Stands in for the agent's runner in unit tests. It has no timer and no backoff: the test decides when time passes.
+
+/** @import { Fields } from "./header.js" */
+/** @import { Jobs } from "./jobs.js" */
+/** @import { MemoryStore } from "./memory.js" */
+/** @import { Messages } from "./messages.js" */
+/** @import { Owner } from "./owner.js" */
+/** @import { Reports } from "./reports.js" */
+/** @import { Table } from "./table.js" */
+import { HandlerError } from "./error.js";
+import { splitHeader } from "./header.js";
+import { describe } from "./link.js";
+import { TEST_EPOCH } from "./memory.js";
+import { kindOf } from "./owner.js";
+
+/** Work that always causes more would block the event loop, and so even the test's timeout. */
+const ROUNDS_MAX = 10_000;
+
+/**
+ * @typedef {{ table: Table, jobs: Jobs, messages: Messages, reports: Reports }} Runnable an open State with jobs or messages
+ * @typedef {{ state: Runnable, owner: Owner, entry: Fields, lane: Fields[] }} Work a lane, and its first entry
+ */
+
+export class MemoryRunner {
+  #store;
+  /** @type {Map<string, { work: Work, controller: AbortController }>} by nameOf */
+  #running = new Map();
+  /** @type {Map<string, unknown>} the errors by token. Each entry fails only once in a run. */
+  #failures = new Map();
+  #wake = () => {};
+
+  /** @param {MemoryStore} store */
+  constructor(store) {
+    this.#store = store;
+  }
+
+  /** Returns once nothing is due or running. It then throws the first error. */
+  async run() {
+    // A running job may wait for the work that its own update has caused.
+    const onWrite = () => this.#wake();
+    this.#store.onWrite.add(onWrite);
+    try {
+      for (let round = 0; await this.#runRound(); round++) {
+        if (round === ROUNDS_MAX) throw new RangeError(`work is still due after ${ROUNDS_MAX} rounds: does a job schedule itself without at?`);
+      }
+    } finally {
+      this.#store.onWrite.delete(onWrite);
+    }
+    for (const error of this.#failures.values()) throw error;
+  }
+
+  /** Starts what is due, and waits for a change. It returns false if none can come. */
+  async #runRound() {
+    let hasChanged = false;
+    const changed = new Promise((resolve) => {
+      this.#wake = () => resolve((hasChanged = true));
+    });
+    const stored = await this.#findWork();
+    if (hasChanged) return true; // what it has found may be finished
+
+    this.#abortCanceled(new Set(stored.map(({ entry }) => entry.t)));
+    for (const work of stored) {
+      if (this.#isDue(work)) this.#start(work);
+    }
+    return this.#running.size > 0 && changed;
+  }
+
+  async #findWork() {
+    /** @type {Work[]} */
+    const found = [];
+    for (const [kind, state] of this.#store.runnables) {
+      for await (const page of state.table.pages(kind)) {
+        for (const { identity, column } of page) {
+          const owner = { identity, epoch: TEST_EPOCH };
+          const entries = splitHeader(identity, column).header.entries.map((entry) => entry.fields());
+          for (const lane of lanesOf(entries)) found.push({ state, owner, entry: lane[0], lane });
+        }
+      }
+    }
+    return found;
+  }
+
+  /** @param {Set<string>} tokens that are stored */
+  #abortCanceled(tokens) {
+    for (const { work, controller } of this.#running.values()) {
+      const token = work.entry.t;
+      const isCanceled = !work.entry.to && !tokens.has(token) && !work.state.reports.finishing.has(token);
+      if (isCanceled) controller.abort(new Error("the job was canceled, replaced or deleted"));
+    }
+  }
+
+  /** @param {Work} work */
+  #isDue(work) {
+    const { state, entry } = work;
+    const isKnown = entry.to !== undefined || state.jobs.has(entry.name); // otherwise it waits for another release
+    return isKnown && entry.at <= Date.now() && !this.#running.has(nameOf(work)) && !this.#failures.has(entry.t);
+  }
+
+  /** @param {Work} work */
+  async #start(work) {
+    const { state, owner, entry } = work;
+    const controller = new AbortController();
+    const attempt = (entry.tries ?? 0) + 1;
+    this.#running.set(nameOf(work), { work, controller });
+    try {
+      await (entry.to ? this.#deliver(work, entry.to) : state.jobs.run(owner, entry.t, attempt, controller.signal));
+    } catch (error) {
+      if (!controller.signal.aborted) await this.#fail(work, entry, error);
+    } finally {
+      this.#running.delete(nameOf(work));
+      this.#wake();
+    }
+  }
+
+  /**
+   * @param {Work} work
+   * @param {Fields} entry that has failed
+   * @param {unknown} error
+   */
+  async #fail({ state, owner }, { t, tries = 0 }, error) {
+    this.#failures.set(t, error instanceof HandlerError ? error.cause : error);
+    const [text] = describe(error).split("\n");
+    await state.jobs.amend(owner, [{ t, tries: tries + 1, error: text }]).catch(() => {}); // the first error says more
+  }
+
+  /**
+   * No copy of a message can be in flight here, so the receipts go at once.
+   *
+   * @param {Work} work
+   * @param {string} to
+   */
+  async #deliver(work, to) {
+    const { state, owner, lane } = work;
+    const inbox = this.#store.runnables.get(kindOf(to))?.messages;
+    if (!inbox) throw new TypeError(`${owner.identity} has a message for ${to}: open a State of that kind, with the option messages, on the same store`);
+    const receiver = { identity: to, epoch: TEST_EPOCH };
+    const from = owner.identity;
+
+    const { applied, floor, error } = await inbox.receive(receiver, { from, messages: lane });
+    if (applied > 0) {
+      const arrived = lane.slice(0, applied);
+      await state.jobs.amend(owner, arrived.map(({ t }) => ({ t, remove: true })));
+      await inbox.receive(receiver, { from, messages: arrived, isForget: true });
+    }
+    if (floor) await state.jobs.amend(owner, lane.map(({ t }) => ({ t, stamp: floor + 1 })));
+    if (error) await this.#fail(work, lane[applied], error);
+  }
+}
+
+/** @param {Work} work */
+function nameOf({ owner, entry }) {
+  return `${owner.identity}\n${entry.to ?? entry.t}`;
+}
+
+/**
+ * Each job has a lane of its own. The messages for one receiver share one, in their order.
+ *
+ * @param {Fields[]} entries of one key
+ */
+function lanesOf(entries) {
+  /** @type {Map<string, Fields[]>} */
+  const lanes = new Map();
+  for (const entry of entries) {
+    const name = entry.to ?? entry.t;
+    const lane = lanes.get(name) ?? [];
+    lane.push(entry);
+    lanes.set(name, lane);
+  }
+  return lanes.values();
+}

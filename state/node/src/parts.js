@@ -1,0 +1,97 @@
+// Builds the parts of a State, and connects them to the table and the agent.
+
+/** @import { Parts as JobParts } from "./jobs.js" */
+/** @import { parseOptions } from "./options.js" */
+import { Agent, findAgent } from "./agent.js";
+import { serveAgent } from "./agent_calls.js";
+import { Alarm } from "./alarm.js";
+import { Changes } from "./change.js";
+import { Copies } from "./copies.js";
+import { Database, driverOf } from "./database.js";
+import { GroupedDatabase } from "./groups.js";
+import { Jobs } from "./jobs.js";
+import { Keys } from "./keys.js";
+import { MemoryStore } from "./memory.js";
+import { Messages } from "./messages.js";
+import { register } from "./registry.js";
+import { Reports } from "./reports.js";
+import { Shape } from "./shape.js";
+import { Table } from "./table.js";
+import { Turns } from "./turns.js";
+import { Watches } from "./watches.js";
+
+/**
+ * @typedef {ReturnType<typeof parseOptions>} Options
+ * @typedef {Awaited<ReturnType<typeof openParts>>} Parts
+ */
+
+/**
+ * @param {object} pool
+ * @param {string} kind
+ * @param {string} initial as JSON
+ * @param {Options} options
+ */
+export async function openParts(pool, kind, initial, options) {
+  const parts = buildParts(pool, kind, initial, options);
+  const { table, shape, agent, turns, jobs, messages, reports, isInMemory } = parts;
+
+  await table.ensure();
+  const tableId = isInMemory ? "" : await table.identify();
+  const hasDeadline = turns !== undefined;
+  const removeFromRegistry = register({ pool, table: options.table, tableId, kind, turns, hasAlarms: hasDeadline || options.hasJobs });
+
+  const runnables = pool instanceof MemoryStore && options.hasJobs ? pool.runnables : undefined;
+  if (jobs && messages && reports) runnables?.set(kind, { table, jobs, messages, reports });
+
+  const ofJobs = options.hasJobs && { hasJobs: true, jobs: [...options.jobs.keys()] };
+  const hello = { table: options.table, tableId, steps: shape.schema, hasDeadline, ...ofJobs };
+  agent.open(hello, (call, signal) => serveAgent(parts, agent.ownerIn(call), call, signal));
+
+  function unregister() {
+    removeFromRegistry();
+    runnables?.delete(kind);
+  }
+  return { ...parts, unregister };
+}
+
+/**
+ * @param {object} pool
+ * @param {string} kind
+ * @param {string} initial
+ * @param {Options} options
+ */
+function buildParts(pool, kind, initial, options) {
+  const { deadline, onDeadline, hasJobs } = options;
+  const jobNames = hasJobs ? new Set(options.jobs.keys()) : undefined;
+  const shape = new Shape(initial, options.migrate, jobNames);
+  const changes = new Changes(initial, shape.fields, jobNames);
+  const table = new Table(databaseOf(pool, options.table, options.groupCommit, shape), shape);
+
+  const isInMemory = pool instanceof MemoryStore;
+  const copies = new Copies();
+  const agent = new Agent(isInMemory ? undefined : findAgent(), kind, copies);
+  const alarm = deadline && new Alarm(deadline, initial, agent);
+  const reports = hasJobs ? new Reports(agent) : undefined;
+  const watches = new Watches(agent);
+  const keys = new Keys({ table, alarm, agent, copies, reports, watches });
+  const turns = alarm && onDeadline && new Turns(keys, alarm, (headers, text, signal) => onDeadline(headers, JSON.parse(text ?? initial), { signal }));
+
+  /** @type {JobParts["store"]} */
+  const store = (owner, edit) => (turns ? turns.call(owner, edit, undefined, "agent") : keys.call(owner, edit, "agent"));
+  const jobs = reports && new Jobs(options.jobs, { keys, changes, reports, store });
+  const messages = reports && new Messages(options.messages, { keys, changes, reports, store });
+  return { kind, initial, shape, changes, table, isInMemory, agent, alarm, reports, watches, keys, turns, jobs, messages };
+}
+
+/**
+ * @param {unknown} pool
+ * @param {string} table
+ * @param {boolean} groupCommit
+ * @param {Shape} shape
+ */
+function databaseOf(pool, table, groupCommit, shape) {
+  if (pool instanceof MemoryStore) return pool.databaseOf(table);
+  const driver = driverOf(pool, table, shape.schema > 0 || shape.hasJobs);
+  const database = new Database(driver);
+  return groupCommit && driver.grouping ? new GroupedDatabase(database, driver.grouping) : database;
+}

@@ -1,0 +1,189 @@
+// Brings a stored value into the shape of this release, and keeps older releases from a newer shape.
+//
+// A row starts with the number of the steps of migrate that have run, as with Schema in Go's sqlstate:
+//
+//   v2:{"items":[]}
+//
+// The prefix makes the row invalid JSON. So even the versions that know no steps refuse it.
+// The line of header.js comes before it.
+
+/** @import { Change, ChangeWithKey, Options } from "../index.js" */
+/** @import { Row, Text } from "./change.js" */
+/** @import { Owner } from "./owner.js" */
+import { apply, Changes } from "./change.js";
+import { notStored } from "./error.js";
+import { hasHeader, splitHeader } from "./header.js";
+import { isContainer } from "./value.js";
+
+const PREFIX = /^v(\d+):/;
+
+export class Shape {
+  /** @type {readonly ChangeWithKey<any>[]} */
+  #steps;
+  /** @type {Change<any> | undefined} a migrate that is no list */
+  #addFields;
+  /** @type {[string, unknown][]} the top-level fields of the initial value */
+  #defaults;
+  #changes;
+
+  /**
+   * @param {string} initial as JSON
+   * @param {Options["migrate"]} migrate
+   * @param {ReadonlySet<string> | undefined} jobNames undefined without the options jobs and messages
+   */
+  constructor(initial, migrate = [], jobNames = undefined) {
+    this.#changes = new Changes(initial, [], jobNames); // a step may remove any field
+    this.#steps = typeof migrate === "function" ? [] : [...migrate];
+    this.#addFields = typeof migrate === "function" ? migrate : undefined;
+    const value = JSON.parse(initial);
+    this.#defaults = Array.isArray(value) ? [] : Object.entries(value);
+    /** The fields that each value has. */
+    this.fields = this.#defaults.map(([name]) => name);
+    /** The number of steps. */
+    this.schema = this.#steps.length;
+    /** Whether a row may have a header. */
+    this.hasJobs = jobNames !== undefined;
+  }
+
+  /**
+   * Returns what a row stores for a value of this release.
+   *
+   * @param {Text} text
+   */
+  columnOf(text) {
+    return text === null || this.schema === 0 ? text : `v${this.schema}:${text}`;
+  }
+
+  /**
+   * Returns a row in the shape of this release, and whether migrate has changed it.
+   *
+   * @param {Owner} owner
+   * @param {string | null} column
+   * @returns {Row & { storedHeader: Row["header"], isMigrated: boolean }}
+   */
+  read(owner, column) {
+    const { identity } = owner;
+    // This release would run none of them, and its reply to their alarm would end that.
+    if (hasHeader(column) && !this.hasJobs) {
+      throw notStored(`${identity} has jobs or messages, and this release has neither option: pass jobs: {} to State.open, which keeps them`);
+    }
+    const { header: storedHeader, rest } = splitHeader(identity, column);
+    if (rest === null) return { text: null, header: storedHeader, storedHeader, isMigrated: false }; // the initial value needs no step
+
+    const { schema, text: stored } = splitSchema(rest);
+    if (schema > this.schema) {
+      throw notStored(
+        `${identity} is from a newer release: its schema number is ${schema}, and migrate has ${this.schema} steps here. ` +
+        "Run a release with all its steps",
+      );
+    }
+    const before = parseStored(identity, stored);
+    const { text, header } = this.#addFields
+      ? { text: addOnly(this.#addFields, before, stored), header: storedHeader }
+      : this.#runSteps(owner, schema, { text: stored, header: storedHeader });
+    const isMigrated = schema < this.schema || text !== stored;
+    if (text === null) return { text, header, storedHeader, isMigrated };
+    // The defaults come last. A step expects the old shape, and would convert a new default again.
+    const after = text === stored ? before : JSON.parse(text);
+    return { text: this.#withDefaults(after, text), header, storedHeader, isMigrated };
+  }
+
+  /**
+   * @param {Owner} owner
+   * @param {number} schema of the row
+   * @param {Row} row
+   */
+  #runSteps(owner, schema, row) {
+    for (const step of this.#steps.slice(schema)) {
+      // After key.delete(), the key has the initial value, which has the newest shape.
+      if (row.text !== null) row = this.#changes.apply(owner, step, row);
+    }
+    return row;
+  }
+
+  /**
+   * Appends the missing fields to a value's text. Encoding the value again would round the large numbers of Go or Python.
+   *
+   * @param {object} value
+   * @param {string} text
+   */
+  #withDefaults(value, text) {
+    const missing = this.#defaults.filter(([name]) => !Object.hasOwn(value, name));
+    if (missing.length === 0 || Array.isArray(value)) return text;
+    const added = JSON.stringify(Object.fromEntries(missing));
+    if (Object.keys(value).length === 0) return added;
+    return `${text.slice(0, text.lastIndexOf("}"))},${added.slice(1)}`;
+  }
+}
+
+/**
+ * Returns the number of the steps that a row has had, and its JSON.
+ *
+ * @param {string} column
+ */
+export function splitSchema(column) {
+  const [prefix, number] = PREFIX.exec(column) ?? ["", "0"];
+  return { schema: Number(number), text: column.slice(prefix.length) };
+}
+
+/**
+ * Go can also store a scalar. No change may overwrite that.
+ *
+ * @param {string} identity
+ * @param {string} text
+ */
+function parseStored(identity, text) {
+  try {
+    const value = JSON.parse(text);
+    if (isContainer(value)) return value;
+  } catch {
+    // Invalid JSON gets the same error.
+  }
+  throw notStored(`the stored value of ${identity} is no JSON object or array`);
+}
+
+/**
+ * Applies a migrate that is no list. That runs at each load, and stops no older release. Both are safe only if it adds fields.
+ *
+ * @param {Change<any>} migrate
+ * @param {object} before
+ * @param {string} stored the same as JSON, which is also the result if nothing was added
+ */
+function addOnly(migrate, before, stored) {
+  const { text, value } = apply(migrate, stored);
+  // Another language or a column of jsonb writes the same value as another text.
+  return text !== stored && hasAdditions(before, value, "") ? text : stored;
+}
+
+/**
+ * Reports whether after has more fields than before, at any depth. It throws if they differ in any other way.
+ *
+ * @param {any} before
+ * @param {any} after
+ * @param {string} path
+ * @returns {boolean}
+ */
+function hasAdditions(before, after, path) {
+  if (before === after) return false;
+  if (before === null && after !== undefined) return true; // ??= takes null for a missing field
+
+  const isSameContainer = isContainer(before) && isContainer(after) && lengthOf(before) === lengthOf(after);
+  if (!isSameContainer) {
+    const changed = path === "" ? "the value" : `the field "${path.replace(/^\./, "")}"`;
+    throw new TypeError(
+      `migrate has changed or removed ${changed}, but a single function may only add fields: ` +
+      "pass a list of steps, as in migrate: [(value) => { ... }]",
+    );
+  }
+  let isAdded = Object.keys(after).length > Object.keys(before).length;
+  for (const [name, field] of Object.entries(before)) {
+    const fieldPath = Array.isArray(before) ? `${path}[${name}]` : `${path}.${name}`;
+    if (hasAdditions(field, Reflect.get(after, name), fieldPath)) isAdded = true;
+  }
+  return isAdded;
+}
+
+/** @param {object} container */
+function lengthOf(container) {
+  return Array.isArray(container) ? container.length : undefined;
+}

@@ -1,0 +1,49 @@
+"""Finds the work for a call of the agent. Only "table" and on_deadline differ between classes."""
+
+from typing import Any
+
+from ._alarms import AlarmRead
+from ._attempt import Attempt
+from ._change import Content
+from ._delivery import Delivery
+from ._kind import Kind
+from ._link import Frame, Request
+from ._owner import Owner
+from ._work import Access, Work
+
+
+def work_for(kind: Kind[Any], request: Request) -> Work:
+    frame, op = request.frame, request.frame["op"]
+    if op == "visit":
+        return visit(kind, kind.agent.owner_in(request))
+    if kind.handlers is None or op not in ("deadline", "run", "amend", "receive"):
+        raise TypeError(f"this State has no call {op}")
+    if op == "run":
+        return Attempt(kind, request).run()
+
+    owner = kind.agent.owner_in(request)
+    if op == "amend":
+        return amend(owner, frame["amendments"])
+    if op == "receive":
+        return Delivery(kind, owner, frame["delivery"]).run()
+    return _read_times(kind, owner, "last")  # the report lets the agent start what is due
+
+
+def visit(kind: Kind[Any], owner: Owner) -> Work:
+    """The load stores the new steps."""
+    return _read_times(kind, owner, "visit")
+
+
+def amend(owner: Owner, amendments: list[Frame]) -> Work:
+    def edit(content: Content) -> Content:
+        header = content.header.draft()
+        for amendment in amendments:
+            header.amend(amendment)
+        return content._replace(header=header)
+
+    yield Access(owner, edit)
+    return {}
+
+
+def _read_times(kind: Kind[Any], owner: Owner, alarm_read: AlarmRead) -> Work:
+    return kind.times_of((yield Access(owner, None, alarm_read)))

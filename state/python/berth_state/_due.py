@@ -1,0 +1,108 @@
+"""Stands in for the agent's runner in a unit test. It has no timers, and runs one job at a time."""
+
+import time
+from collections.abc import Generator, Iterator
+from typing import Any, NamedTuple
+
+from ._attempt import Attempt
+from ._calls import amend
+from ._change import reject_nested_call
+from ._delivery import Delivery
+from ._error import text_of
+from ._header import Entry
+from ._limits import TEST_ROUNDS_MAX
+from ._link import Frame, Request
+from ._memory import TEST_EPOCH, Memory
+from ._owner import Owner
+from ._time import milliseconds_of
+from ._work import Work
+
+
+class Task(NamedTuple):
+    """A step that has a State or an AsyncState do some work."""
+
+    state: Any
+    work: Work
+
+
+class Due(NamedTuple):
+    state: Any
+    owner: Owner
+    entry: Entry
+
+
+Tasks = Generator[Task, Frame, None]
+
+
+def run_due(store: Memory) -> Tasks:
+    reject_nested_call()
+    if not isinstance(store, Memory):
+        raise TypeError("pass the store that memory() has returned")
+    for _ in range(TEST_ROUNDS_MAX):
+        # The sort is stable. So a clock that has jumped runs the jobs in the order of their times.
+        all_due = sorted(_find_due(store), key=_order_of)
+        if not all_due:
+            return
+        for due in all_due:
+            yield from _attempt(store, due)
+    raise RuntimeError(
+        f"jobs or messages are still due after {TEST_ROUNDS_MAX} rounds, "
+        "because each causes another: pass a later time in at"
+    )
+
+
+def _find_due(store: Memory) -> Iterator[Due]:
+    now = milliseconds_of(time.time())  # rounded like the time of a job
+    for state in list(store.states.values()):
+        kind = state._kind
+        with store.guard:
+            rows = list(store.tables[kind.table].items())
+        for identity, row in rows:
+            if not identity.startswith(f"{kind.name}/"):
+                continue
+            header, _ = kind.shape.split_header(identity, row.value)
+            for entry in header.entries():
+                # A job whose name this release lacks waits.
+                is_due_job = entry["at"] <= now and entry["name"] in kind.handlers.jobs
+                if entry.get("to") or is_due_job:
+                    yield Due(state, Owner(identity, TEST_EPOCH), entry)
+
+
+def _order_of(due: Due) -> float:
+    """Messages come first, and keep their sender's order even if the clock has gone back."""
+    return 0 if due.entry.get("to") else float(due.entry["at"])
+
+
+def _attempt(store: Memory, due: Due) -> Tasks:
+    state, owner, entry = due
+    attempt = entry.get("tries", 0) + 1
+    try:
+        if entry.get("to"):
+            yield from _deliver(store, due)
+        else:
+            frame = {**owner.fields(), "token": entry["t"], "attempt": attempt}
+            yield Task(state, Attempt(state._kind, Request(frame, lambda _: None)).run())
+    except Exception as error:
+        record = {"t": entry["t"], "tries": attempt, "error": text_of(error)}
+        yield Task(state, amend(owner, [record]))
+        raise
+
+
+def _deliver(store: Memory, due: Due) -> Tasks:
+    state, owner, message = due
+    kind_name = message["to"].partition("/")[0]
+    receiver = store.states.get(kind_name)
+    if receiver is None:
+        raise TypeError(
+            f"{owner.identity} has sent the message {message['name']} to {message['to']}: "
+            f"open a State for the kind {kind_name} on this store, with the option messages"
+        )
+    to = Owner(message["to"], TEST_EPOCH)
+    delivery = Delivery(receiver._kind, to, {"from": owner.identity, "messages": [message]})
+    yield Task(receiver, delivery.run())
+    if delivery.error:
+        raise delivery.error
+    yield Task(state, amend(owner, [{"t": message["t"], "remove": True}]))
+    # No copy of the message can come late. So this has no stamp, and the floor stays at zero.
+    forget = {"from": owner.identity, "isForget": True, "messages": [{"t": message["t"]}]}
+    yield Task(receiver, Delivery(receiver._kind, to, forget).run())

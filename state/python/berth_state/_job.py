@@ -1,0 +1,82 @@
+"""What the functions of the options jobs and messages get."""
+
+import threading
+from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import dataclass, field
+from typing import Any, Generic, NamedTuple, TypeVar, overload
+
+from ._key import Key
+
+T = TypeVar("T")
+
+# It modifies the value in place. With two required parameters, it also gets the Key.
+ChangeFunction = Callable[[T], None] | Callable[[T, Key], None]
+
+
+class Canceled(threading.Event):
+    """A plain Event is always true, so `if job.canceled: return` would drop each job."""
+
+    def __bool__(self) -> bool:
+        return self.is_set()
+
+
+@dataclass(frozen=True)
+class _JobFields(Generic[T]):
+    key: str
+    value: T  # a copy, from the start of this attempt
+    args: Any
+    token: str  # the same in each attempt, so it can be the idempotency key of a side effect
+    attempt: int  # from 1
+    _update: Callable[[Any], Any] = field(repr=False)
+
+
+@dataclass(frozen=True)
+class Job(_JobFields[T]):
+    """One attempt for a job of a State. It has a thread of its own."""
+
+    # Set once the job is canceled, replaced or deleted, or its key must move.
+    canceled: threading.Event = field(repr=False)
+
+    @overload
+    def update(self, change: Callable[[T], None]) -> T: ...
+    @overload
+    def update(self, change: Callable[[T, Key], None]) -> T: ...
+    def update(self, change: ChangeFunction[T]) -> T:
+        """Stores progress like State.update. It raises StateError once the job is canceled."""
+        value: T = self._update(change)
+        return value
+
+
+@dataclass(frozen=True)
+class AsyncJob(_JobFields[T]):
+    """One attempt for a job of an AsyncState.
+
+    Its task is canceled once the job is canceled, replaced or deleted, or its key must move.
+    """
+
+    @overload
+    def update(self, change: Callable[[T], None]) -> Coroutine[Any, Any, T]: ...
+    @overload
+    def update(self, change: Callable[[T, Key], None]) -> Coroutine[Any, Any, T]: ...
+    def update(self, change: ChangeFunction[T]) -> Coroutine[Any, Any, T]:
+        """Stores progress like AsyncState.update. It raises StateError once the job is canceled."""
+        value: Coroutine[Any, Any, T] = self._update(change)
+        return value
+
+
+class Sender(NamedTuple):
+    kind: str
+    key: str
+
+
+@dataclass(frozen=True)
+class Message:
+    """The third argument of a function of the option messages."""
+
+    args: Any
+    sender: Sender
+
+
+JobFunction = Callable[[Job[T]], ChangeFunction[T] | None]
+AsyncJobFunction = Callable[[AsyncJob[T]], Awaitable[ChangeFunction[T] | None]]
+MessageFunction = Callable[[T, Key, Message], None]

@@ -1,0 +1,162 @@
+"""The second argument of a change, through which it reaches the key's jobs and messages."""
+
+import secrets
+from collections.abc import Callable, Collection
+from functools import partial
+from inspect import CO_VARARGS
+from types import FunctionType, MethodType
+from typing import Any
+
+from ._header import Entry, Header
+from ._limits import ARGS_BYTES_MAX
+from ._names import check_id, check_name, receiver_of
+from ._time import Deadline, milliseconds_of_job, now_in_milliseconds
+from ._value import encode
+
+TOKEN_RANDOM_BYTES = 10
+
+
+class Key:
+    """What a change with two required parameters gets. It works only inside that change.
+
+    Its calls are stored together with the value, or not at all. One that raises has no effect.
+    """
+
+    __module__ = "berth_state"
+
+    def __init__(self, change: "KeyedChange") -> None:
+        self._change = change
+
+    def schedule(
+        self, name: str, *, id: str | None = None, at: Deadline = None, args: Any = None
+    ) -> None:
+        """Adds a job, which runs until one result is stored. name is one of the option jobs.
+
+        id replaces the key's earlier job with that id, even one that is running.
+        at is Unix seconds, a datetime with a time zone, or None for now.
+        args is up to 64 KiB of JSON.
+        """
+        job_names = self._job_names_for("schedule", "jobs")
+        if not isinstance(name, str) or name not in job_names:
+            raise TypeError(f"the option jobs has no job {name!r}: it has {sorted(job_names)}")
+        entry: Entry = {"name": name}
+        if id is not None:
+            check_id(id)
+            entry["id"] = id
+        self._add(entry | {"at": milliseconds_of_job(at)}, args)
+
+    def cancel(self, id: str) -> None:
+        """Removes the job with an id, if there is one. If it is running, it stores nothing more."""
+        self._job_names_for("cancel", "jobs")
+        check_id(id)
+        if token := self._change.header.tokens_by_id.get(id):
+            self._change.draft().remove(token)
+
+    def send(self, kind: str, key: str, name: str, args: Any = None) -> None:
+        """Adds a message, which changes its receiver exactly once, in this key's order.
+
+        name is one of the receiver's option messages. args is up to 64 KiB of JSON.
+        """
+        self._job_names_for("send", "messages")
+        receiver = receiver_of(kind, key)
+        check_name(name)
+        now = now_in_milliseconds()
+        self._add({"name": name, "at": now, "to": receiver, "stamp": now}, args)
+
+    def delete(self) -> None:
+        """Resets the key to the initial value, and cancels its jobs. Its messages still arrive."""
+        self._reject_late_call()
+        self._change.deleted_text = encode(self._change.value).text
+        self._change.draft().remove_jobs()
+
+    def _add(self, entry: Entry, args: object) -> None:
+        if args is not None:
+            entry["args"] = _checked_args(args)
+        # The epoch tells the agent whether an earlier owner may have begun an attempt.
+        token = f"{self._change.epoch}-{secrets.token_hex(TOKEN_RANDOM_BYTES)}"
+        self._change.draft().add({"t": token} | entry)
+
+    def _job_names_for(self, method: str, option: str) -> Collection[str]:
+        self._reject_late_call()
+        if self._change.job_names is None:
+            raise TypeError(
+                f"key.{method} needs a State with the option {option}: pass {option}={{...}}"
+            )
+        return self._change.job_names
+
+    def _reject_late_call(self) -> None:
+        if not self._change.is_running:
+            raise TypeError("key works only inside its change, and this call would not be stored")
+
+
+class KeyedChange:
+    """One run of a function that takes a Key. It collects what that Key does."""
+
+    def __init__(
+        self,
+        change: Callable[..., object],
+        epoch: int,
+        header: Header,
+        job_names: Collection[str] | None,
+    ) -> None:
+        """job_names is None for a State without the options jobs and messages."""
+        self.epoch = epoch
+        self.header = header
+        self.job_names = job_names
+        self.value: object = None
+        self.deleted_text: str | None = None  # the value at the call of delete
+        self.is_running = False
+        self._change = change
+        self._is_draft = False
+
+    def __call__(self, value: object) -> object:
+        self.value, self.is_running = value, True
+        try:
+            return self._change(value, Key(self))
+        finally:
+            self.value, self.is_running = None, False
+
+    def draft(self) -> Header:
+        if not self._is_draft:
+            self.header, self._is_draft = self.header.draft(), True
+        return self.header
+
+    def has_deleted(self, text: str) -> bool:
+        """Follows the change, which has left the value as text."""
+        if self.deleted_text not in (None, text):
+            raise TypeError(
+                "the change has modified the value after key.delete(), which would not be stored: "
+                "call key.delete() last, or reset the fields instead"
+            )
+        return self.deleted_text is not None
+
+
+def takes_key(change: Callable[..., object]) -> bool:
+    """A parameter with a default does not count, as in lambda value, item=item: ..."""
+    return len(_required_parameters(change)) >= 2
+
+
+def _required_parameters(function: object) -> tuple[str, ...]:
+    """Returns the positional ones. inspect.signature would take longer than a small update."""
+    if isinstance(function, FunctionType):
+        code = function.__code__
+        if code.co_flags & CO_VARARGS and hasattr(function, "__wrapped__"):  # a decorator
+            return _required_parameters(function.__wrapped__)
+        return code.co_varnames[: code.co_argcount - len(function.__defaults__ or ())]
+    if isinstance(function, MethodType):
+        return _required_parameters(function.__func__)[1:]
+    if isinstance(function, partial):
+        unbound = _required_parameters(function.func)[len(function.args) :]
+        return tuple(name for name in unbound if name not in function.keywords)
+    method = type(function).__call__
+    return _required_parameters(method)[1:] if isinstance(method, FunctionType) else ()
+
+
+def _checked_args(args: object) -> object:
+    encoded = encode(args, "args")
+    if encoded.size > ARGS_BYTES_MAX:
+        raise ValueError(
+            f"args has {encoded.size} bytes of JSON, and the limit is 64 KiB: "
+            "keep large data in the value"
+        )
+    return encoded.value

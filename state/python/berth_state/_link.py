@@ -1,0 +1,154 @@
+"""One connection to berth agent, with calls in both directions.
+
+berth's docs/internals/link.md has the protocol. A thread or an event loop calls receive.
+"""
+
+import itertools
+import json
+import os
+import socket
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+from urllib.parse import urlsplit
+
+from ._error import text_of
+from ._limits import TIMEOUT_SECONDS
+from ._log import logger
+from ._value import print_json
+
+# A line of JSON: a call, or without "op" the reply to the other side's call "n".
+Frame = dict[str, Any]
+
+CLOSED: Frame = {"error": "the link to the agent has closed"}
+
+
+class Request:
+    """A call of the agent, which needs one reply."""
+
+    def __init__(self, frame: Frame, reply: Callable[[Frame], None]) -> None:
+        self.frame = frame
+        self.reply = reply
+        self.on_stop: Callable[[], object] = lambda: None  # also if the link closes
+        self.is_stopped = False
+        self.is_handler_error = False  # a failure now is that of a job's own function
+
+    def stop(self) -> None:
+        self.is_stopped = True
+        self.on_stop()
+
+    def log_failure(self) -> None:
+        """Runs in an except clause. A call that was told to stop is expected to fail."""
+        if not self.is_stopped:
+            op, key = self.frame["op"], self.frame.get("key")
+            logger.exception("the agent's call %s for the key %s has failed", op, key)
+
+    def fail(self, error: BaseException) -> None:
+        self.reply({"error": text_of(error), "isHandlerError": self.is_handler_error})
+
+
+class Link:
+    def __init__(self, url: str, hello: Frame, handle: Callable[["Link", Request], None]) -> None:
+        """handle must not block. The agent is on loopback, so neither does connecting."""
+        address = urlsplit(url)
+        self.socket = socket.create_connection(
+            (address.hostname, address.port or 0), TIMEOUT_SECONDS
+        )
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.on_close: Callable[[], object] = lambda: None
+
+        self.right = "none"  # to serve: "none", "lent" or "own"
+        # No higher epoch has ended. Each has its own writers, so that neither needs a lock.
+        self.ended_before_right = 0
+        self.ended_since = 0
+
+        self._handle = handle
+        self._pid = os.getpid()
+        self.is_closed = False
+        self._sending = threading.Lock()
+        self._unread = b""
+        self._numbers = itertools.count(1)
+        self._awaited: dict[int, Callable[[Frame], None]] = {}  # the own calls without a reply
+        self._running: dict[int, Request] = {}
+        self._send(hello | {"secret": address.path[1:]})
+
+    @property
+    def is_open(self) -> bool:
+        """After a fork, the link belongs to the parent."""
+        return not self.is_closed and self._pid == os.getpid()
+
+    def call(self, frame: Frame, on_reply: Callable[[Frame], None]) -> None:
+        """The reply may have an error. The agent limits the time of each call."""
+        n = next(self._numbers)
+        self._awaited[n] = on_reply
+        self._send(frame | {"n": n})
+        if self.is_closed:
+            self._deliver(n, CLOSED)
+
+    def tell(self, frame: Frame) -> None:
+        """Sends a call that has no reply."""
+        if self.is_open:
+            self._send(frame)
+
+    def receive(self) -> None:
+        """Waits for some frames, and handles them."""
+        try:
+            data = self.socket.recv(1 << 16)
+        except TimeoutError:
+            return  # the timeout is meant for sending
+        except OSError:
+            data = b""
+        if not data:
+            self.close()
+            return
+        *lines, self._unread = (self._unread + data).split(b"\n")
+        for line in lines:
+            self._dispatch(json.loads(line))
+
+    def close(self) -> None:
+        was_open, self.is_closed = self.is_open, True
+        if not was_open:
+            if self._pid != os.getpid():
+                self.socket.close()  # a shutdown would end the parent's link too
+            return
+        self.on_close()
+        with suppress(OSError):
+            self.socket.shutdown(socket.SHUT_RDWR)  # wakes the thread that receives
+        self.socket.close()
+        for n in list(self._awaited):
+            self._deliver(n, CLOSED)
+        for request in list(self._running.values()):
+            request.stop()
+
+    def _dispatch(self, frame: Frame) -> None:
+        n = frame["n"]
+        if "op" not in frame:
+            self._deliver(n, frame)
+        elif frame["op"] != "stop":
+            self._start(n, frame)
+        elif request := self._running.get(n):
+            request.stop()
+
+    def _start(self, n: int, frame: Frame) -> None:
+        def reply(fields: Frame) -> None:
+            if self._running.pop(n, None):
+                self._send(fields | {"n": n})
+
+        request = self._running[n] = Request(frame, reply)
+        try:
+            self._handle(self, request)
+        except Exception as error:
+            request.fail(error)
+
+    def _deliver(self, n: int, reply: Frame) -> None:
+        if on_reply := self._awaited.pop(n, None):
+            on_reply(reply)
+
+    def _send(self, frame: Frame) -> None:
+        line = print_json(frame).encode() + b"\n"
+        try:
+            with self._sending:
+                self.socket.sendall(line)
+        except OSError:
+            self.close()
