@@ -10,7 +10,6 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/sqlstate"
-	"github.com/berth/berth/placement"
 )
 
 const bodyBytesMax = 8 << 10
@@ -26,20 +25,16 @@ func (b *bank) serveBalance(w http.ResponseWriter, _ *http.Request, a *lookupcli
 	respond(w, v.outcome(), err)
 }
 
-// withTransfer returns a handler that passes the request's body to step.
-func withTransfer(step func(*http.Request, *lookupclient.Activation, transfer) (outcome, error)) httproute.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
-		var t transfer
-		err := json.NewDecoder(http.MaxBytesReader(w, r.Body, bodyBytesMax)).Decode(&t)
-		payee := placement.Identity{Kind: "wallet", Key: t.To}
-		if err != nil || payee.Validate() != nil || t.Amount < 1 || t.Amount > amountMax {
-			message := fmt.Sprintf(`the body must be JSON with a key in "to", and an "amount" from 1 to %d`, amountMax)
-			http.Error(w, message, http.StatusBadRequest)
-			return
-		}
-		result, err := step(r, a, t)
-		respond(w, result, err)
+func (b *bank) servePayment(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
+	var p payment
+	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, bodyBytesMax)).Decode(&p)
+	if err != nil || walletOf(p.To).Validate() != nil || p.Amount < 1 || p.Amount > amountMax {
+		message := fmt.Sprintf(`the body must be JSON with a key in "to", and an "amount" from 1 to %d`, amountMax)
+		http.Error(w, message, http.StatusBadRequest)
+		return
 	}
+	result, err := b.pay(r, a, p)
+	respond(w, result, err)
 }
 
 func respond(w http.ResponseWriter, result outcome, err error) {

@@ -1,5 +1,5 @@
 // Command wallet moves money between identities, and loses none in a crash or a deployment. It is a
-// complete service: it has PostgreSQL, authentication, an alarm, mutual TLS, probes and metrics.
+// complete service: it has PostgreSQL, authentication, messages, mutual TLS, probes and metrics.
 // docs/service.md is its guide, and README.md lists its variables and routes.
 package main
 
@@ -59,14 +59,13 @@ func newService(ctx context.Context, db *sql.DB, secret string) (*service.Servic
 	}
 	s.Member.RunDir = os.Getenv("RUN_DIR")
 
-	b, err := openBank(ctx, s, db, wallets)
+	b, err := openBank(ctx, db, wallets)
 	if err != nil {
 		return nil, err
 	}
-	s.Host("wallet", wallets.Kind(lookupclient.Kind{Alarm: b.deliver}))
+	s.Host("wallet", wallets.Kind(lookupclient.Kind{Alarm: b.sendOutbox}))
 	s.Handle("GET /wallets/{key}/balance", "wallet", b.serveBalance)
-	s.Handle("POST /wallets/{key}/payments", "wallet", withTransfer(b.pay))
-	s.HandlePeer("POST /credit/{key...}", "wallet", withTransfer(b.credit))
+	s.Handle("POST /wallets/{key}/payments", "wallet", b.servePayment)
 	s.Handler = func(routes *http.ServeMux) http.Handler { return authenticate(secret, routes) }
 	return s, nil
 }

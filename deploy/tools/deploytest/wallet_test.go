@@ -111,7 +111,7 @@ func TestKubelet_Wallet(t *testing.T) {
 		s.awaitRollout("wallet")
 	}, "reaper 0", "reaper 0", "reaper 0", "wallet 0", "wallet 0", "wallet 0")
 
-	t.Log("an alarm has delivered payments")
+	t.Log("messages have delivered payments")
 	eventually(t, func() error {
 		if body, err := callWallet(address, "GET", "shop", "balance", ""); err != nil || strings.Contains(body, `"balance":0`) {
 			return fmt.Errorf("got %q, %v; want a balance", body, err)
