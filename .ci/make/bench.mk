@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: bench bench-agent bench-app bench-state bench-alarms bench-events bench10m churn peers bench-fleet bench-incidents growth
+.PHONY: bench bench-agent bench-app bench-state bench-jobs bench-wide bench-alarms bench-events bench10m churn peers bench-fleet bench-incidents growth
 
 bench: ## Benchmarks: run all benchmarks
 	$(GO) test -run '^$$' -bench . -timeout 60m ./...
@@ -17,6 +17,14 @@ bench-app: databases ## Benchmarks: compare an application on berth with statele
 bench-state: statetools ## Benchmarks: compare Express and FastAPI on berth-state with stateless services: about twelve minutes, Linux
 	@$(INSTALL) balancers uvloop
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench State -benchtime 3x -timeout 1h ./state/bench
+
+bench-jobs: statetools $(GRAPHILE)/node_modules/.package-lock.json ## Benchmarks: measure jobs and messages in three languages, and compare with graphile-worker and River: about five minutes, Linux; RUN=language/service/row selects rows, and ARGS passes flags
+	@$(INSTALL) uvloop
+	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'Jobs/$(RUN)' -benchtime 1x -timeout 30m ./state/bench -for 5s $(ARGS)
+
+bench-wide: statetools ## Benchmarks: time each feature through each interface, beside its floor: about seven minutes, Linux; ROWS=REGEXP selects rows
+	@$(INSTALL) nginx
+	$(GO) -C $(DRIVERS) test -run '^$$' -bench Wide -benchtime 1x -timeout 1h ./state/wide -rows '$(ROWS)'
 
 bench-alarms: ## Benchmarks: measure how late alarms are, 100,000 that are due together, and a million that wait: about 90 seconds
 	$(GO) test -p 1 -run '^$$' -bench Alarms_ ./raftnode ./raftnode/internal/leader/alarms

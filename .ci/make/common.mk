@@ -5,6 +5,7 @@ NODE     := examples/node
 ROOMS    := examples/rooms
 SERVICES := test/agent/services
 STATE    := test/database/state
+GRAPHILE := test/peers/graphile
 RELEASED := test/compat/testdata/libraries
 # A fault test that fails leaves its run directory here.
 FAILED   := .ci/failed

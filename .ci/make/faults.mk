@@ -17,8 +17,8 @@ sim: ## Faults: simulate clusters in virtual time: SEEDS seeds starting at FIRST
 	@$(GO) build -o $(CACHE)/sim ./jepsen-lite/cmd/sim
 	exec $(CACHE)/sim -seeds $(or $(SEEDS),20) -first $(or $(FIRST),0) -drop "$(DROP)" -until $(or $(UNTIL),0) -for $(or $(FOR),0) -mutant "$(MUTANT)"
 
-seeds: ## Faults: run 25 simulation seeds derived from this commit
-	@$(MAKE) --no-print-directory sim SEEDS=25 FIRST=$(TEST_SEED) UNTIL=6s
+seeds: ## Faults: run 25 simulation seeds derived from this commit; COUNT=n runs fewer
+	@$(MAKE) --no-print-directory sim SEEDS=$(or $(COUNT),25) FIRST=$(TEST_SEED) UNTIL=6s
 
 overlap: ## Faults: stop and kill members 1,000 times, and check that no identity has two owners: about 10 minutes
 	TEST_LONG=1 $(GO) test -count=1 ./lookupclient/internal/integration -run TestOverlap_Stopped -v -timeout 60m -overlap.rounds 1000
@@ -35,8 +35,8 @@ partitions: ## Faults: partition a cluster and check its history: real processes
 jepsen: build ## Faults: run all fault scenarios on simulated and real clusters, and check the histories: under 25 minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --seed $(SEED) --store .ci/faults)
 
-sites: build ## Faults: check that leases and locks last and calls resume, in every site and cluster size: 25 runs, root, Linux; SITES=region SIZES=3 runs fewer
-	./bin/berth fault run failovers glitches planned-steps --site $(SITES) --cluster-size $(SIZES) --duration 2s --seed $(SEED) --store .ci/faults
+sites: build ## Faults: check that leases and locks last and calls resume, in every site and cluster size: 25 runs, root, Linux; SITES=region SIZES=3 SCENARIO=glitches runs fewer
+	./bin/berth fault run $(or $(SCENARIO),failovers glitches planned-steps) --site $(SITES) --cluster-size $(SIZES) --duration 2s --seed $(SEED) --store .ci/faults
 	./bin/berth fault run slow-failover --duration 2s --seed $(SEED) --store .ci/faults
 
 soak: build ## Faults: check that nothing grows with history, then repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round

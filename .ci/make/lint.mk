@@ -11,7 +11,7 @@ lint-go: $(CACHE)/staticcheck ## Daily: run gofmt, vet, staticcheck and go mod t
 
 JS := .ci/js
 
-lintjs: jstools # the part of lint that checks JavaScript: eslint, and tsc on its JSDoc types
+lintjs: jstools $(GRAPHILE)/node_modules/.package-lock.json # the part of lint that checks JavaScript: eslint, and tsc on its JSDoc types
 	$(JS)/node_modules/.bin/eslint --config $(JS)/eslint.config.js --max-warnings 0 $$(git ls-files '*.js' '*.mjs')
 	@set -ex; for project in $(JS)/tsconfig*.json; do $(JS)/node_modules/.bin/tsc --project $$project; done
 

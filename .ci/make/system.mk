@@ -96,7 +96,7 @@ agenttools: jstools pytools # what the system tests of berth agent run
 	@$(INSTALL) system nginx databases browser
 
 statetools: databases $(STATE)/node_modules/.package-lock.json
-	@$(INSTALL) state frameworks
+	@$(INSTALL) state frameworks mysql
 
 databases:
 	@$(INSTALL) databases

@@ -36,7 +36,7 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: make test-protoactor
 
-  state: # the libraries for Node.js and Python, on PostgreSQL and MariaDB
+  state: # the libraries for Node.js and Python, on PostgreSQL, MySQL and MariaDB
     runs-on: ubuntu-latest
     container: golang:1.26-bookworm # make installs the databases and the drivers from Debian
     timeout-minutes: 30
@@ -46,7 +46,7 @@ jobs:
         with:
           node-version: "20"
       - run: git config --global --add safe.directory "$PWD"
-      - uses: mamba-org/setup-micromamba@v2 # for the current Django and FastAPI
+      - uses: mamba-org/setup-micromamba@v2 # for MySQL, and the current Django and FastAPI
       - run: make test-state
 
   vulnerabilities:

@@ -142,8 +142,10 @@ func testMigrateAndList(t *testing.T, site *site) {
 	withNUL := placement.Identity{Kind: "show", Key: "4"}
 	_, err = direct(shows).Claim(t.Context(), withNUL, 7)
 	check(t, errors.Join(err, direct(shows).Write(t.Context(), withNUL, 7, Show{[]string{`\u0000`, "a\x00\x00", "\\\x00"}})))
+	const jobsLine = `j{"jobs":[],"receipts":[],"floor":1}` + "\n"
+	site.exec(t, `INSERT INTO berth_state VALUES ('show/5', 1, 1, '`+jobsLine+`v2:{"Buyers":["ann"]}')`)
 	titles := map[string]string{"pgx": "-- PostgreSQL", "postgres": "-- PostgreSQL", "mysql": "-- MySQL", "sqlite": "-- SQLite"}
-	site.wantRows(t, manualBlock(t, titles[site.driver]), "show/1 Zoë", "show/2 v1:", `show/4 \u0000`)
+	site.wantRows(t, manualBlock(t, titles[site.driver]), "show/1 Zoë", "show/2 v1:", `show/4 \u0000`, "show/5 ann")
 }
 
 func testPurge(t *testing.T, site *site) {

@@ -38,7 +38,8 @@ func apiMutants() []Mutant {
 			About:    "a removal is acknowledged when it is proposed, not when it is committed",
 			Checkers: append([]string{"order", "linearizable"}, twoOwners...),
 			patches: []patch{{"raftnode/internal/api/remove.go", "	r, err := t.Propose(ctx, command)\n",
-				"	if ctx.Err() == nil {\n		go func() { _, _ = t.Propose(context.WithoutCancel(ctx), command) }()\n		return &apiv1.RemoveResponse{Done: true, Read: s.ReadInfo(ctx, t.Group.View())}, nil\n	}\n	r, err := t.Propose(ctx, command)\n"}},
+				"	if ctx.Err() == nil {\n		go func() { _, _ = t.Propose(context.WithoutCancel(ctx), command) }()\n		return &apiv1.RemoveResponse{Done: true, Read: s.ReadInfo(ctx, t.Group.View())}, nil\n	}\n	r, err := t.Propose(ctx, command)\n"},
+				unbatchedRemovals},
 		},
 		{
 			Name: "session-without-pulse", About: "the leader renews lock sessions without confirming its leadership", Checkers: twoHolders,
@@ -113,3 +114,6 @@ func apiMutants() []Mutant {
 		},
 	}
 }
+
+// unbatchedRemovals sends the removals on a pipeline through the code of a unary call, for the mutants of that code.
+var unbatchedRemovals = patch{"raftnode/internal/api/pipeline/call.go", "r.Retry, r.Epoch == 0\n", "r.Retry, false\n"}

@@ -56,7 +56,7 @@ func offerMutants() []Mutant {
 			Name:     "offer-survives-eviction",
 			About:    "a remove, block or move leaves the offer of its identity open (O4)",
 			Checkers: []string{"evictions"},
-			patches:  []patch{{"raftnode/internal/api/serving/leader.go", "offer.Subject(c.Body); ok { // O4", "offer.Subject(nil); ok {"}},
+			patches:  []patch{{"raftnode/internal/api/serving/leader.go", "offer.Subject(c.Body); ok { // O4", "offer.Subject(nil); ok {"}, unbatchedRemovals},
 		},
 		{
 			Name:     "offer-not-checked",

@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -20,8 +21,8 @@ type database struct {
 	start, stop  func()
 }
 
-// databases has one server of each kind.
-type databases struct{ postgres, mariadb *database }
+// databases has a server for each protocol. That of MySQL is MariaDB, except in [TestTraps_MySQL].
+type databases struct{ postgres, mysql *database }
 
 func startDatabases(t *testing.T) databases { return databases{startPostgres(t), startMariaDB(t)} }
 
@@ -69,6 +70,33 @@ func startMariaDB(t *testing.T) *database {
 		l.Await("MariaDB", d.Ping)
 	}
 	d.start()
+	return d
+}
+
+// mysqld is MySQL itself, which `make statetools` installs.
+var mysqld = proctest.RepoPath(".ci/cache/conda/bin/mysqld")
+
+func startMySQL(t *testing.T) *database {
+	dir := socketDir(t)
+	l := proctest.New(t)
+	command := []string{
+		mysqld, "--no-defaults", "--datadir=" + filepath.Join(dir, "data"), "--user=root", "--log-error-verbosity=1",
+		"--skip-log-bin", "--performance-schema=OFF", "--auto-generate-certs=OFF",
+		"--innodb-redo-log-capacity=32M", "--innodb-flush-log-at-trx-commit=2", "--innodb-doublewrite=OFF",
+	}
+	install := l.Command("install", slices.Concat(command, []string{"--initialize-insecure"})...).Start()
+	<-install.Done() // it is slow on a busy machine
+	if status := install.Status(); status != 0 {
+		t.Fatalf("mysqld --initialize-insecure has exited with status %d", status)
+	}
+
+	setup := filepath.Join(dir, "setup.sql")
+	l.Must(os.WriteFile(setup, []byte("CREATE DATABASE test;\n"), 0o644))
+	d := &database{socket: filepath.Join(dir, "socket"), user: "root"}
+	d.open(l, "mysql", "root@unix("+d.socket+")/test")
+	serve := []string{"--socket=" + d.socket, "--skip-networking", "--mysqlx=OFF", "--max-connections=500", "--init-file=" + setup}
+	l.Command("mysql", slices.Concat(command, serve)...).Start()
+	l.Await("MySQL", d.Ping)
 	return d
 }
 

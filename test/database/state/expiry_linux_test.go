@@ -1,8 +1,10 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"regexp"
 	"slices"
@@ -25,7 +27,7 @@ var expiryServices = map[string]proctest.Service{
 		return []string{frameworks + "/python", "-m", "uvicorn", "expiry_fastapi:app", "--port", port, "--log-level", "warning"}
 	},
 	"flask": func(port string) []string {
-		return []string{python, "-m", "gunicorn", "--threads", "16", "--bind", "127.0.0.1:" + port, "expiry_flask:app"}
+		return []string{python, "-m", "gunicorn", "--preload", "--threads", "16", "--bind", "127.0.0.1:" + port, "expiry_flask:app"}
 	},
 }
 
@@ -37,25 +39,39 @@ type shop struct {
 	database *database
 	servers  []*proctest.Server
 	agents   []*proctest.Agent
+	tls      []string
+	proxy    *proxy // in front of the database
 }
 
 func startShop(t *testing.T, service string, servers, instances int) *shop {
+	s := newShop(t, service, servers)
+	s.startInstances(instances, expiryServices[service])
+	return s
+}
+
+// newShop starts the database and the servers.
+func newShop(t *testing.T, service string, servers int) *shop {
 	s := &shop{}
 	if service == "flask" {
 		s.database = startMariaDB(t)
 	} else {
 		s.database = startPostgres(t)
 	}
-	address := newProxy(t, s.database).address
+	s.proxy = newProxy(t, s.database)
 	s.Lab = proctest.New(t)
-	tls := s.IssueForAll()
-	s.servers = s.StartServers(servers, append(tls, "--member-ttl="+shopLease.String())...)
-	for i := range instances {
+	s.tls = s.IssueForAll()
+	s.servers = s.StartServers(servers, append(s.tls, "--member-ttl="+shopLease.String())...)
+	return s
+}
+
+func (s *shop) startInstances(n int, service proctest.Service, moreFlags ...string) {
+	address := s.proxy.address
+	for i := range n {
 		flags := []string{
-			"--alarms", "--route=cart=/carts/{key}", "--route=reminder=/reminders/{key}",
+			"--route=cart=/carts/{key}", "--route=reminder=/reminders/{key}", "--pass=/admin",
 			"--leave-rate=1000", "--idle-timeout=2s", "--peer-listen=" + s.Address(),
 		}
-		a := s.NewAgent(fmt.Sprint("a", i+1), expiryServices[service], append(flags, tls...)...)
+		a := s.NewAgent(fmt.Sprint("a", i+1), service, slices.Concat(flags, s.tls, moreFlags)...)
 		a.Cmd.Env = append(a.Cmd.Env, fmt.Sprint("LIFETIME_MS=", cartLifetime.Milliseconds()),
 			"DATABASE_URL=postgres://test@"+address.String()+"/postgres?sslmode=disable", "DATABASE_PORT="+strconv.Itoa(address.Port))
 		original.withLibrary(a.Process).Start()
@@ -64,7 +80,14 @@ func startShop(t *testing.T, service string, servers, instances int) *shop {
 	for _, a := range s.agents {
 		a.AwaitReady()
 	}
-	return s
+}
+
+// send repeats a request to the first instance until it succeeds.
+func (s *shop) send(method, path, body string) {
+	s.Await(method+" "+path, func() error {
+		_, err := request(method, "http://"+s.agents[0].Listen+path, body)
+		return err
+	})
 }
 
 var shopFaults = []struct {
@@ -78,14 +101,15 @@ var shopFaults = []struct {
 	{"restart of the database", (*shop).restartDatabase},
 }
 
-// The manual's carts lose no deadline, expire no earlier, and undo no change, whatever fails.
+// The manual's carts lose no deadline, expire no earlier, undo no change, and keep no released item,
+// whatever fails.
 // The three clusters need the processors, so no other test runs meanwhile.
 func TestDeadlines_Ledger(t *testing.T) {
 	for service := range expiryServices {
 		t.Run(service, func(t *testing.T) {
 			t.Parallel()
 			s := startShop(t, service, 3, 3)
-			l := &ledger{sent: map[string]time.Time{}}
+			l := &ledger{sent: map[string]time.Time{}, lastSeen: map[string]time.Time{}}
 			stopShoppers := s.startShoppers(l)
 			defer stopShoppers()
 
@@ -155,12 +179,30 @@ func (s *shop) rollOut(int) {
 	}
 }
 
+// serviceOf returns a function that signals the process group of an agent's service. That may have
+// ended: with the agent, or after a lost lease on a busy machine. An instance in Go has none.
+func serviceOf(a *proctest.Agent) (signal func(syscall.Signal)) {
+	if a.Upstream == "" {
+		return func(syscall.Signal) {}
+	}
+	group := a.ServicePID()
+	return func(s syscall.Signal) { _ = syscall.Kill(-group, s) }
+}
+
 // killAgent kills an instance as the loss of its machine would.
 func (s *shop) killAgent(round int) {
 	a := s.agents[round%len(s.agents)]
-	service := a.ServicePID()
+	signalService := serviceOf(a)
 	a.Kill()
-	_ = syscall.Kill(-service, syscall.SIGKILL) // its process group may have ended with the agent
+	signalService(syscall.SIGKILL)
+	// On a busy machine, the service can outlast the start of the next agent, which would then exit.
+	proctest.Await(s.T, "the killed service still listens", func() bool {
+		conn, err := net.Dial("tcp", cmp.Or(a.Upstream, a.Listen))
+		if err == nil {
+			_ = conn.Close()
+		}
+		return err != nil
+	})
 	a.Restart()
 	a.AwaitReady()
 }
@@ -169,11 +211,11 @@ func (s *shop) killAgent(round int) {
 // and finishes its callbacks although its keys have new owners.
 func (s *shop) freezeInstance(round int) {
 	a := s.agents[(round+1)%len(s.agents)]
-	service := a.ServicePID()
+	signalService := serviceOf(a)
 	a.Signal(syscall.SIGSTOP)
-	_ = syscall.Kill(-service, syscall.SIGSTOP) // on a busy machine, a lost lease may have ended it
+	signalService(syscall.SIGSTOP)
 	time.Sleep(shopLease + 2*time.Second)
-	_ = syscall.Kill(-service, syscall.SIGCONT)
+	signalService(syscall.SIGCONT)
 	time.Sleep(200 * time.Millisecond)
 	a.Signal(syscall.SIGCONT)
 	a.AwaitReady()
@@ -193,19 +235,11 @@ func (s *shop) restartDatabase(int) {
 }
 
 // The manual's reminder repeats without a request. A cart that a restore has brought back expires after
-// one request.
+// a sweep.
 func TestDeadlines_ReminderAndRestore(t *testing.T) {
 	t.Parallel()
-	s := startShop(t, "express", 1, 1)
-	url := "http://" + s.agents[0].Listen
-	send := func(method, path, body string) {
-		s.Await(method+" "+path, func() error {
-			_, err := request(method, url+path, body)
-			return err
-		})
-	}
-
-	send("PUT", "/reminders/a%2541", "ann")
+	s := startShop(t, "express", 1, 2)
+	s.send("PUT", "/reminders/a%2541", "ann")
 	proctest.Await(t, "no three different mails", func() bool {
 		mails := slices.Compact(slices.Collect(strings.Lines(s.Read("mails.txt"))))
 		return len(mails) >= 3 && strings.HasPrefix(mails[2], "ann reminder/a%2541 ")
@@ -213,7 +247,7 @@ func TestDeadlines_ReminderAndRestore(t *testing.T) {
 
 	_, err := s.database.Exec(fmt.Sprintf(`INSERT INTO berth_state VALUES ('cart/old', 1, 1, '{"items":["tea"],"expires":%d}')`, past*1000))
 	s.Must(err)
-	send("GET", "/carts/old", "")
+	s.send("POST", "/admin/sweep", "")
 	s.awaitExpiry()
 	if got := s.Read("released.jsonl"); !strings.Contains(got, `["tea"]`) {
 		t.Errorf("got the calls %q, want one for the restored cart", got)

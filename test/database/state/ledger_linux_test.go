@@ -21,6 +21,7 @@ type ledger struct {
 	mu           sync.Mutex
 	sent         map[string]time.Time // for each item
 	acknowledged []string
+	lastSeen     map[string]time.Time // for each item, when the last request was sent that found it in its cart
 }
 
 // release is a line of released.jsonl: the items that a call of onDeadline has got.
@@ -61,8 +62,13 @@ func (l *ledger) shop(addresses []string, key string) {
 		l.mu.Lock()
 		l.sent[item] = time.Now()
 		l.mu.Unlock()
-		if _, err := request("POST", "http://"+addresses[rand.N(len(addresses))]+"/carts/"+key, item); err == nil {
+		body, err := request("POST", "http://"+addresses[rand.N(len(addresses))]+"/carts/"+key, item)
+		var cart struct{ Items []string }
+		if err == nil && json.Unmarshal([]byte(body), &cart) == nil {
 			l.mu.Lock()
+			for _, seen := range cart.Items {
+				l.lastSeen[seen] = l.sent[item]
+			}
 			l.acknowledged = append(l.acknowledged, item)
 			l.mu.Unlock()
 		}
@@ -97,6 +103,9 @@ func (l *ledger) check(t *testing.T, released string) {
 		}
 		for _, item := range r.Items {
 			calls[item]++
+			if l.lastSeen[item].After(time.UnixMilli(int64(r.Time) + 1)) {
+				t.Errorf("the cart still had %s after its stock was released", item)
+			}
 		}
 		delays = append(delays, delay)
 	}

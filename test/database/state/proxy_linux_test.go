@@ -21,7 +21,16 @@ type proxy struct {
 
 	mu      sync.Mutex
 	clients []net.Conn
+	dead    map[net.Conn]death
 }
+
+// death is how a connection fails once the library uses it. Until then, it looks healthy.
+type death int
+
+const (
+	silent    death = iota + 1 // the database's host has vanished
+	forgotten                  // that host has restarted, and resets the connection
+)
 
 // heldStatement is a statement that stays in flight until the test delivers it.
 type heldStatement struct {
@@ -70,8 +79,14 @@ func (p *proxy) relay(client net.Conn, socket string) {
 
 	go func() {
 		eachPacket(client, func(packet []byte) {
-			p.awaitRelease(packet, closed)
-			_, _ = server.Write(packet)
+			switch p.deathOf(client) {
+			case silent:
+			case forgotten:
+				_ = client.Close()
+			default:
+				p.awaitRelease(packet, closed)
+				_, _ = server.Write(packet)
+			}
 		})
 		_ = server.CloseWrite() // the server still runs what it has received
 	}()
@@ -118,6 +133,22 @@ func (p *proxy) cut() {
 		_ = client.Close()
 	}
 	p.clients = nil
+}
+
+// killOpen lets the library's open connections die. New ones work.
+func (p *proxy) killOpen(how death) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dead = map[net.Conn]death{}
+	for _, client := range p.clients {
+		p.dead[client] = how
+	}
+}
+
+func (p *proxy) deathOf(client net.Conn) death {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.dead[client]
 }
 
 func (h *heldStatement) await() { receive(h.t, "the statement to hold", h.arrived) }

@@ -54,7 +54,7 @@ func connectionRecipes(t *testing.T, s *section, d databases) {
 		timeouts, forPgBouncer := cells[0], cells[1]
 		server := d.postgres
 		if driver == "mysql2" || driver == "PyMySQL" {
-			server = d.mariadb
+			server = d.mysql
 		}
 		t.Run(driver+" in a failover", func(t *testing.T) {
 			t.Parallel()
@@ -88,7 +88,7 @@ func tableRecipes(t *testing.T, s *section, d databases) {
 		stateDriver []string
 	}{
 		{d.postgres, "postgres", "host=" + filepath.Dir(d.postgres.socket) + " port=5432 user=test sslmode=disable dbname=%s", []string{"pg", "psycopg"}},
-		{d.mariadb, "mysql", "root@unix(" + d.mariadb.socket + ")/%s?multiStatements=true", []string{"mysql2", "PyMySQL"}},
+		{d.mysql, "mysql", "root@unix(" + d.mysql.socket + ")/%s?multiStatements=true", []string{"mysql2", "PyMySQL"}},
 	} {
 		p := newProjectOn(t, tt.server)
 		db, err := sql.Open(tt.sqlDriver, fmt.Sprintf(tt.source, p.schema))

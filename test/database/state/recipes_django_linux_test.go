@@ -25,7 +25,7 @@ from django.http import JsonResponse
 from django.urls import path
 
 connect = %s
-carts = State(connect, "cart", {"items": []}, %s)
+carts = State(connect, "cart", {"items": []})
 
 def cart(request, key):
     if request.method == "GET":
@@ -63,7 +63,7 @@ var timeoutSetting = regexp.MustCompile(`\w+=\d[\d_]*`)
 
 func djangoRecipes(t *testing.T, s *section, flask sample, postgres *database) {
 	timeouts := strings.Join(timeoutSetting.FindAllString(flask.code, -1), ", ")
-	views := fmt.Sprintf(djangoViews, s.span("lambda:"), s.span("lazy="))
+	views := fmt.Sprintf(djangoViews, s.span("lambda:"))
 	newDjango := func(t *testing.T) *project {
 		p := newProjectOn(t, postgres)
 		p.env = append(p.env, "DJANGO_SETTINGS_MODULE=settings")

@@ -13,11 +13,13 @@ import (
 // recipes has the test of each section of the manual that has code, by its heading. A test takes
 // the code from the page, and must take each of its section's blocks.
 var recipes = map[string]func(*testing.T, *section, databases){
+	"Reach idle keys":   sweepRecipe,
 	"Express":           expressRecipe,
 	"FastAPI":           fastAPIRecipe,
 	"Flask and Django":  threadsRecipes,
 	"Run it":            terminalRecipe,
-	"Options":           migrateRecipe,
+	"Change the shape":  migrateRecipe,
+	"List the keys":     listRecipe,
 	"Jest and Vitest":   jestRecipes,
 	"pytest and Django": pytestRecipe,
 	"Connections":       connectionRecipes,
@@ -124,21 +126,45 @@ func terminalRecipe(_ *testing.T, s *section, _ databases) {
 	s.block("console")
 }
 
-func migrateRecipe(t *testing.T, s *section, _ databases) {
-	p := newProject(t)
-	p.write("migrate.mjs", fmt.Sprintf(`
-import { State } from "berth-state";
+// oldCart stores the key cart/42 as an earlier release did, in Node.js and in Python.
+const (
+	oldCartInNode = `import { State } from "berth-state";
 import { headersFor, memory } from "berth-state/testing";
 
-const store = memory();
-const old = await State.open(store, "cart", { items: [] });
-await old.update(headersFor("cart/42"), (cart) => { cart.items.push("tea"); });
-await old.close();
-const carts = await State.open(store, "cart", { items: [], limit: 10 }, { migrate: %s });
-console.log(JSON.stringify(await carts.get(headersFor("cart/42"))));
-`, s.row("`migrate`")[0]))
-	p.run("node migrate.mjs", `{"items":["tea"],"limit":10}`)
+const pool = memory();
+const old = await State.open(pool, "cart", { items: [], price: 0 });
+await old.update(headersFor("cart/42"), (cart) => { cart.price = 5; });
+`
+	oldCartInPython = `from berth_state import State
+from berth_state.testing import headers_for, memory
+
+connect = memory()
+old = State(connect, "cart", {"items": [], "price": 0})
+old.update(headers_for("cart/42"), lambda cart: cart.update(price=5))
+`
+)
+
+func migrateRecipe(t *testing.T, s *section, _ databases) {
+	const want = `{"items":[],"cents":500,"limit":10}`
+	p := newProject(t)
+	p.write("migrate.mjs", oldCartInNode+"await old.close();\n"+s.block("js")+
+		`console.log(JSON.stringify(await carts.get(headersFor("cart/42"))));`)
+	p.run("node migrate.mjs", want)
+	p.write("migrate.py", oldCartInPython+"old.close()\n"+s.block("python")+
+		`import json; print(json.dumps(carts.get(headers_for("cart/42")), separators=",:"))`)
+	p.run("migrate", want)
 }
+
+func listRecipe(t *testing.T, s *section, _ databases) {
+	p := newProject(t)
+	p.write("keys.mjs", oldCartInNode+"const carts = old;\n"+s.block("js"))
+	p.run("node keys.mjs", "42 0")
+	p.write("keys.py", oldCartInPython+"carts = old\n"+s.block("python"))
+	p.run("keys", "42 0")
+}
+
+// TestDeadlines_ReminderAndRestore calls that route.
+func sweepRecipe(t *testing.T, s *section, _ databases) { wantInService(t, "expiry.js", s.block("js")) }
 
 func handlerRecipes(t *testing.T, s *section, d databases) {
 	fastAPI := fastAPISample(manualSection(t, "FastAPI"))

@@ -2,6 +2,8 @@ package state
 
 import (
 	"encoding/json"
+	"net/url"
+	"strings"
 	"time"
 
 	"github.com/berth/berth/internal/proctest"
@@ -14,12 +16,14 @@ var (
 	later = soon + 3600
 )
 
-// timed is a session whose State has a deadline. It plays the agent, and the callback.
+// timed is a session with a kind of its own, usually with a deadline. It plays the agent, and the callback.
 type timed struct {
 	*session
-	kind      string
-	alarm     *fakeAlarm
-	callbacks *int // how many have begun
+	kind       string
+	agent      *fakeAgent
+	callbacks  *int // how many have begun
+	attempts   *int // the same for the job "work"
+	linkNumber int  // among those of the kind
 }
 
 // timedCart is the value of such a State, or a change that appends its items.
@@ -38,31 +42,31 @@ func due(at int64, items ...string) timedCart {
 }
 
 // withDeadline gives a row an open State with the variant "deadline".
-func withDeadline(check func(*timed)) func(*session) {
+func withDeadline(check func(*timed)) func(*session) { return withLink("deadline", check) }
+
+// withLink gives a row an open State for a kind of its own.
+func withLink(variant string, check func(*timed)) func(*session) {
 	return func(s *session) {
 		d := s.newTimed()
-		d.open("deadline", nil).wantSuccess()
+		d.open(variant, nil).wantSuccess()
 		check(d)
 	}
 }
 
 // newTimed returns a session on the same table, for a new kind. Its State is not open yet.
 func (s *session) newTimed() *timed {
-	s.start("setAlarmURL", alarmURL()).wantSuccess()
-	return s.newTimedWithoutAgent()
-}
-
-func (s *session) newTimedWithoutAgent() *timed {
 	kind := newTableName()
-	return &timed{s.newSession(s.t, s.table).of(kind + "/1"), kind, newFakeAlarm(kind), new(int)}
+	return &timed{s.newSession(s.t, s.table).of(kind + "/1"), kind, newFakeAgent(kind), new(int), new(int), 1}
 }
 
-// inOwnProcess returns an open session of another subject, which has no $BERTH_ALARM_URL.
-func (s *session) inOwnProcess() *session {
-	own := s.sources.startSubject(s.t, s.driver, databases{s.database, s.database}).newSession(s.t, s.table)
+// inOwnProcess returns an open session of another subject, which has no agent unless env names one.
+func (s *session) inOwnProcess(env ...string) *session {
+	own := s.sources.startSubjectWith(s.t, s.driver, s.ownDatabases(), env...).newSession(s.t, s.table)
 	own.open("").wantSuccess()
 	return own
 }
+
+func (s *session) ownDatabases() databases { return databases{s.database, s.database} }
 
 func (d *timed) open(variant string, o options) *call {
 	return d.openTarget(target{User: d.database.user, Kind: d.kind, Variant: variant, Options: o})
@@ -70,7 +74,7 @@ func (d *timed) open(variant string, o options) *call {
 
 // inTable returns a session for the same key in a table. Its State is not open yet.
 func (d *timed) inTable(table string) *timed {
-	return &timed{d.newSession(d.t, table).of(d.identity), d.kind, d.alarm, new(int)}
+	return &timed{d.newSession(d.t, table).of(d.identity), d.kind, d.agent, new(int), new(int), d.linkNumber + 1}
 }
 
 func (d timed) under(epoch int) *timed {
@@ -97,21 +101,21 @@ func (d *timed) insert(value any) {
 func (d *timed) wantCart(at int64, items ...string) {
 	d.t.Helper()
 	wantJSON(d.t, "the stored value", []byte(d.stored().value.String), due(at, items...))
-	if alarm, _, _ := d.alarm.state(); at != 0 && (alarm == 0 || alarm > at*1000) {
+	if alarm := d.agent.alarm(); at != 0 && (alarm == 0 || alarm > at*1000) {
 		d.t.Fatalf("got the alarm %d, want one for the stored deadline %d", alarm, at*1000)
 	}
 }
 
 func (d *timed) wantAlarm(at int64) {
 	d.t.Helper()
-	if got, _, _ := d.alarm.state(); got != at*1000 {
+	if got := d.agent.alarm(); got != at*1000 {
 		d.t.Fatalf("got the alarm %d, want %d", got, at*1000)
 	}
 }
 
 func (d *timed) wantSets(want int) {
 	d.t.Helper()
-	if _, got, _ := d.alarm.state(); got != want {
+	if got := len(d.agent.callsOf("alarm")); got != want {
 		d.t.Fatalf("got %d requests to the agent, want %d", got, want)
 	}
 }
@@ -123,15 +127,55 @@ func (d *timed) wantWrites(want int64) {
 	}
 }
 
-// hook is a call of State.alarm. If it fails, the alarm stays.
+func (d *timed) link() *fakeLink { return d.agent.awaitLink(d.t, d.linkNumber) }
+
+// callState makes a call of the agent for the session's key. Its value has the time in the reply.
+func (d *timed) callState(op string) *hook {
+	d.t.Helper()
+	return d.callStateWith(frame{Op: op, Identity: d.identity}, func(reply frame) any {
+		return map[string]int64{"next": earlier(reply.At, reply.JobsAt)}
+	})
+}
+
+// key returns the session's key as the link has it.
+func (d *timed) key() string {
+	key, _ := url.PathUnescape(strings.TrimPrefix(d.identity, d.kind+"/")) // the rows' keys are valid
+	return key
+}
+
+// callStateWith adds the session's key and epoch to a call of the agent, and makes it.
+func (d *timed) callStateWith(f frame, valueOf func(reply frame) any) *hook {
+	d.t.Helper()
+	f.Key, f.Epoch = d.key(), d.epoch
+	l := d.link()
+	n, replies := l.call(f)
+	results := make(chan result, 1)
+	go func() {
+		select {
+		case reply := <-replies:
+			value, _ := json.Marshal(valueOf(reply)) // it came as JSON
+			results <- result{Value: value, Error: reply.Error}
+		case <-l.closed:
+			results <- result{Error: linkClosed}
+		}
+	}()
+	return &hook{call: &call{d.t, f.Op, results}, stop: func() { l.send(frame{N: n, Op: "stop"}) }}
+}
+
+const linkClosed = "the link has closed"
+
+// hook is a call of the agent. If that for an alarm fails, the alarm stays.
 type hook struct {
 	*call
+	stop    func()
 	succeed func(next int64)
 }
 
 func (d *timed) fire() *hook {
-	succeed := d.alarm.beginCall()
-	return &hook{d.do("alarm"), succeed}
+	succeed := d.agent.beginAlarm()
+	h := d.callState("deadline")
+	h.succeed = succeed
+	return h
 }
 
 // finish waits for a response, and moves the alarm as the cluster would.

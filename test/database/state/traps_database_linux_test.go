@@ -1,5 +1,7 @@
 package state
 
+import "encoding/hex"
+
 // These rows check connections and tables.
 
 const inTransaction = "StateError: .*is in a transaction"
@@ -28,6 +30,34 @@ func brokenConnections(s *session) {
 	s.cut()
 	s.awaitRecovery()
 	s.add("b").wantItems("a", "b")
+}
+
+// As after a failover. Only the first call may fail, although the pool has three such connections.
+func deadIdleConnections(how death) func(*session) {
+	return func(s *session) {
+		s.addOnThreeConnections("earlier")
+		s.killOpen(how)
+		s.add("lost").wantError(databaseFailed)
+		s.addOnThreeConnections("later")
+		s.wantStored("earlier", "later")
+	}
+}
+
+// addOnThreeConnections adds to three keys, whose writes are in flight at the same time.
+func (s *session) addOnThreeConnections(item string) {
+	// Unlike holdWrite, this also matches a shared statement, which escapes the item's quotes.
+	write := item + "|" + hex.EncodeToString([]byte(item))
+	firstWrite := s.hold(write)
+	first := s.add(item)
+	firstWrite.await()
+	secondWrite := s.hold(write)
+	second := s.of("cart/2").add(item)
+	secondWrite.await()
+	s.of("cart/3").add(item).wantSuccess()
+	firstWrite.deliver()
+	secondWrite.deliver()
+	first.wantSuccess()
+	second.wantSuccess()
 }
 
 // As after the server's idle timeout, which PostgreSQL announces with an error.

@@ -10,6 +10,9 @@ var deadlineOptionTraps = []trap{
 	{"deadline-only-callback", all, refusesToOpen("deadline-callback-only", "TypeError: .*both")},
 	{"deadline-async-callback", threads, refusesToOpen("deadline-async-callback", "TypeError: .*not be async")},
 	{"deadline-two-tables", all, withDeadline(twoTables)},
+	{"deadline-two-databases", all, withDeadline(twoDatabases)},
+	{"deadline-last-used", all, alarmOfLastUsed},
+	{"deadline-route", all, withDeadline(alarmRoute)},
 	{"deadline-migrate", all, migratedDeadline},
 	{"deadline-lazy", threads, lazyDeadline},
 	{"deadline-close", all, withDeadline(closeDuringCallback)},
@@ -21,8 +24,42 @@ func refusesToOpen(variant, pattern string) func(*session) {
 	return func(s *session) { s.newTimed().open(variant, nil).wantError(pattern) }
 }
 
+// A script may import the module, and a test may use a database. Only a real deadline needs the agent.
 func withoutAgent(s *session) {
-	s.inOwnProcess().newTimedWithoutAgent().open("deadline", nil).wantError("TypeError: .*--alarms")
+	d := s.inOwnProcess().newTimed()
+	d.open("deadline", nil).wantSuccess()
+	d.set(soon, "a")
+	d.under(1 << 12).merge(due(past, "lost")).wantError("TypeError: .*needs berth agent")
+	d.do("sweep").wantError("TypeError: .*needs berth agent")
+}
+
+// State.alarm reaches the State that the running test uses, although a later one is open.
+func alarmOfLastUsed(s *session) {
+	first := s.newTimed()
+	second := first.inTable(s.table)
+	first.open("deadline-in-memory", nil).wantSuccess()
+	second.open("deadline-in-memory", nil).wantSuccess()
+	for i, d := range []*timed{first, second, first} {
+		d.set(soon + int64(i))
+		d.do("alarm").wantValue(map[string]any{"next": (soon + int64(i)) * 1000})
+	}
+}
+
+// A service of 0.13.0 still has the route.
+func alarmRoute(d *timed) {
+	d.set(past, "a")
+	hook := d.do("alarm")
+	d.do("awaitCallback").wantValue(due(past, "a"))
+	c := &callback{session: d.session}
+	c.delete().wantSuccess()
+	c.end()
+	hook.wantValue(map[string]any{"next": nil})
+}
+
+// The table's name is the same, and its new ID stands for another database.
+func twoDatabases(d *timed) {
+	d.exec("DELETE FROM {table}")
+	d.inTable(d.table).open("deadline", nil).wantError("TypeError: .*only one alarm")
 }
 
 // A unit test needs no agent, and its clock may be years off.
@@ -42,7 +79,8 @@ func withoutDeadlineOptions(s *session) {
 	d.insert(due(past))
 	d.get().wantSuccess()
 	d.set(past-1, "a")
-	d.fire().wantError(noDeadlineState)
+	d.do("alarm").wantError(noDeadlineState)
+	d.fire().wantError("TypeError: .*has no call deadline")
 	d.wantSets(0)
 	d.wantWrites(2)
 }
@@ -61,14 +99,14 @@ func migratedDeadline(s *session) {
 	d.insert(map[string]any{"items": []string{"a"}, "at": nil, "expires": past})
 	d.get().wantValue(due(past, "a"))
 	d.wantAlarm(past)
-	d.wantWrites(1)
+	d.wantWrites(2)
 	d.under(2).expire(due(past, "a")).deleteAndEnd()
 }
 
-// The hook may be the first call of a new process.
+// A deadline may be the first call of a new process.
 func lazyDeadline(s *session) {
 	d := s.newTimed()
-	d.open("deadline", options{"lazy": true}).wantSuccess()
+	d.open("deadline", lazy).wantSuccess()
 	if got := d.accepted.Load(); got != 0 {
 		d.t.Errorf("got %d connections before the first call, want 0", got)
 	}
@@ -86,7 +124,7 @@ func closeDuringCallback(d *timed) {
 	closed.wantPending()
 	c.end().wantNext(past + 1)
 	closed.wantSuccess()
-	d.fire().wantError(noDeadlineState)
+	d.do("alarm").wantError(noDeadlineState)
 
 	next := d.inTable(newTableName())
 	next.open("deadline", nil).wantSuccess()

@@ -1,9 +1,6 @@
 package state
 
-import (
-	"net/http"
-	"slices"
-)
+import "slices"
 
 // deadlineTraps check the options deadline and onDeadline: once a stored deadline has passed,
 // onDeadline is called until it removes or moves that deadline. It never overwrites a change that it
@@ -14,6 +11,7 @@ var deadlineTraps = slices.Concat(turnTraps, alarmTraps, deadlineOptionTraps)
 var alarmTraps = []trap{
 	{"deadline-hung-agent", all, withDeadline(hungAgent)},
 	{"deadline-failed-set", all, withDeadline(failedSet)},
+	{"deadline-failed-set-in-batch", batching, withDeadline(failedSetInBatch)},
 	{"deadline-alarm-first", all, withDeadline(alarmFirst)},
 	{"deadline-hook-before-write", all, withDeadline(hookBeforeWrite)},
 	{"deadline-late-write", all, withDeadline(lateDeadline)},
@@ -34,33 +32,53 @@ const (
 	badDeadline    = "TypeError: .*invalid deadline"
 )
 
-// The request to the agent has a time limit, and delays no other key.
+// A call to the agent delays no other key.
 func hungAgent(d *timed) {
-	arrived := make(chan struct{}, 1)
-	d.alarm.failWith(func(http.ResponseWriter, *http.Request) {
-		arrived <- struct{}{}
-		<-d.t.Context().Done()
+	arrived, timedOut := make(chan struct{}), make(chan struct{})
+	d.agent.replyTo("alarm", func(*fakeLink, frame) frame {
+		close(arrived)
+		<-timedOut
+		return frame{Error: "no leader"}
 	})
 	hung := d.merge(due(soon, "lost"))
-	receive(d.t, "the request to the agent", arrived)
-	d.alarm.failWith(nil)
+	receive(d.t, "the call to the agent", arrived)
+	d.agent.replyTo("alarm", nil)
 	d.of(d.kind + "/other").add("a").wantSuccess()
 	hung.wantPending()
+	close(timedOut)
 	hung.wantNotStored(cannotSetAlarm)
 	d.set(soon, "a")
 	d.wantCart(soon, "a")
 }
 
+// A failed alarm fails only the changes that need one, and costs a batch one call.
+func failedSetInBatch(d *timed) {
+	first, write := d.addAndHold("a")
+	d.agent.replyTo("alarm", noLeader)
+	before, timed, read := d.add("b"), d.merge(due(soon, "lost")), d.get()
+	timedAgain, after := d.merge(due(later, "lost")), d.add("c")
+	d.awaitQueued()
+	write.deliver()
+	first.wantSuccess()
+	before.wantSuccess()
+	timed.wantNotStored(cannotSetAlarm)
+	read.wantValue(due(0, "a", "b"))
+	timedAgain.wantNotStored(cannotSetAlarm)
+	after.wantSuccess()
+	d.wantCart(0, "a", "b", "c")
+	d.wantSets(1)
+}
+
 func failedSet(d *timed) {
 	d.set(0, "a")
-	d.alarm.failWith(noLeader)
+	d.agent.replyTo("alarm", noLeader)
 	d.merge(due(soon, "lost")).wantNotStored(cannotSetAlarm + ".*no leader")
-	d.alarm.failWith(breaksConnection)
+	d.agent.replyTo("alarm", breaksLink)
 	d.merge(due(soon, "lost")).wantNotStored(cannotSetAlarm)
 	d.get().wantValue(due(0, "a"))
 	d.wantWrites(1)
 
-	d.alarm.failWith(nil)
+	d.agent.replyTo("alarm", nil)
 	d.set(soon, "b")
 	d.wantCart(soon, "a", "b")
 }
@@ -151,9 +169,9 @@ func clockBehind(d *timed) {
 // Even a read sets the alarm. If that fails, the read succeeds with a warning, and the next call tries again.
 func rowWithoutAlarm(d *timed) {
 	d.insert(due(soon, "a"))
-	d.alarm.failWith(noLeader)
+	d.agent.replyTo("alarm", noLeader)
 	d.get().wantValue(due(soon, "a"))
-	d.alarm.failWith(nil)
+	d.agent.replyTo("alarm", nil)
 	d.get().wantSuccess()
 	d.wantCart(soon, "a")
 	d.get().wantSuccess()
@@ -168,9 +186,8 @@ func escapedKey(d *timed) {
 	d.identity = d.kind + "/a%2541%2F%C3%AB"
 	d = d.under(epoch)
 	d.set(past, "a")
-	want := alarmRequest{d.kind, "a%41/ë", d.epoch, past * 1000}
-	if _, _, got := d.alarm.state(); got != want {
-		d.t.Errorf("got the request %v, want %v", got, want)
+	if got := d.agent.callsOf("alarm")[0]; got.Key != "a%41/ë" || got.Epoch != d.epoch {
+		d.t.Errorf("got the call %+v, want the key unescaped and the epoch %s", got, d.epoch)
 	}
 	d.expire(due(past, "a")).deleteAndEnd()
 }
@@ -188,7 +205,7 @@ func deadlineForms(d *timed) {
 
 	// An alarm that was rounded down would come before its deadline has passed.
 	d.merge(timedCart{[]string{}, float64(soon) + 0.0004, "number"}).wantSuccess()
-	if got, _, _ := d.alarm.state(); got != soon*1000+1 {
+	if got := d.agent.alarm(); got != soon*1000+1 {
 		d.t.Errorf("got the alarm %d, want %d", got, soon*1000+1)
 	}
 }

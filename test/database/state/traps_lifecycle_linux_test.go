@@ -1,6 +1,6 @@
 package state
 
-// These rows check close, migrate and the store in memory.
+// These rows check close and the store in memory.
 
 const isClosed = "StateError: the State of cart is closed"
 
@@ -36,45 +36,15 @@ func closeAndReopen(s *session) {
 	s.add("b").wantItems("b")
 }
 
-// The library cannot tell whether two pools reach the same database, so it only warns.
+// The table's ID shows whether two pools reach the same table. A new ID stands for another database.
 func secondStateOnOtherPool(s *session) {
-	s.do("countWarnings").wantValue(0)
-	other := s.another("")
-	s.do("countWarnings").wantValue(1)
+	s = s.newSession(s.t, newTableName())
+	s.open("same-process").wantSuccess()
+	s.newSession(s.t, s.table).open("same-process").wantError("TypeError: .*already has a State")
 	s.do("close").wantSuccess()
-	other.do("close").wantSuccess()
-	s.another("").do("countWarnings").wantValue(1)
-}
-
-// The variant's migrate appends "migrated", so the items show how often it has run.
-func migrates(s *session) {
-	s.add("a").wantItems("a")
-	s = s.another("migrate")
-	s.get().wantItems("a", "migrated")
-	s.get().wantItems("a", "migrated")
-	s.do("refuse").wantError(".*sold out")
-	if got := s.stored().version; got != 1 {
-		s.t.Errorf("got %d writes, want 1", got)
-	}
-	s.add("b").wantItems("a", "migrated", "b")
-	s.wantStored("a", "migrated", "b")
-	s.under(2).get().wantItems("a", "migrated", "b", "migrated")
-	s.of("cart/new").get().wantItems() // the initial value is not loaded
-}
-
-// migrateFails checks that a wrong migrate fails the calls of a stored key, and leaves its row.
-func migrateFails(variant, pattern string) func(*session) {
-	return func(s *session) {
-		s.add("a").wantItems("a")
-		s = s.another(variant)
-		s.get().wantError(pattern)
-		s.add("lost").wantError(pattern)
-		s.wantStored("a")
-	}
-}
-
-func migrateIsValue(s *session) {
-	s.openWith("", options{"migrate": cart{}}).wantError("TypeError: migrate must be a function")
+	s.another("same-process")
+	s.exec("DELETE FROM {table}")
+	s.another("same-process")
 }
 
 // inMemory returns a session whose State has a store in memory, with the headers of headersFor.

@@ -79,7 +79,7 @@ func timedOutStatement(variant, pattern string) func(*session) {
 		}
 
 		writes := `SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'UPDATE _{table}%'`
-		if s.is(onMariaDB) {
+		if s.is(onMySQL) {
 			writes = `SELECT count(*) FROM information_schema.PROCESSLIST WHERE info LIKE 'UPDATE _{table}%'`
 		}
 		failed := s.add("lost")

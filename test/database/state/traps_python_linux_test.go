@@ -6,7 +6,8 @@ var pythonTraps = []trap{
 	{"failure-closes-idle-connections", threads, failureClosesIdleConnections},
 	{"close-frees-connections", threads, closeFreesConnections},
 	{"failed-open-frees-connections", threads, failedOpenFreesConnections},
-	{"pooled-connection", psycopg3, pooledConnectionWarns},
+	{"pooled-connection", psycopg3, pooledConnection},
+	{"rejected-lock-timeouts", pymysql, rejectedLockTimeouts},
 	{"encoder-of-pool", psycopg3, texts("own-encoder")},
 	{"scalar-rows", psycopg3, texts("scalar-rows")},
 	{"json-codec", asyncpg, jsonCodec},
@@ -23,14 +24,28 @@ var pythonTraps = []trap{
 	{"task-of-change", asyncpg, adds("addInTaskOfChange", "a")},
 
 	// Misuse.
-	{"both-classes", asyncpg, fails("openForThreadsToo", "RuntimeWarning: .*already has a State.*anyio")},
+	{"both-classes", asyncpg, bothClasses},
 	{"close-in-change", threads, fails("closeInChange", "TypeError: .*must not call a State")},
 	{"name-of-key", anyPython, fails("addIntegerKey", `TypeError: .*"items\[1\]", which has a key of the type int`)},
 	{"name-of-number", anyPython, fails("addNaN", `TypeError: .*"items\[1\]", which is nan`)},
 	{"cycle", anyPython, fails("addCycle", `TypeError: .*"items\[1\]", which contains itself`)},
 }
 
-var lazy = options{"lazy": true}
+// lazy leaves that option out. The other rows open their States with lazy=False, to see each error at once.
+var lazy = options{"lazy": nil}
+
+func lazyByDefault(s *session) options {
+	if s.is(threads) {
+		return lazy
+	}
+	return nil
+}
+
+func bothClasses(s *session) {
+	s = s.newSession(s.t, newTableName())
+	s.open("same-process").wantSuccess()
+	s.start("getWithThreads", s.address.Port).wantError("TypeError: .*already has a State.*anyio")
+}
 
 func (s *session) awaitConnections(want int64) {
 	s.t.Helper()
@@ -58,14 +73,21 @@ func closeFreesConnections(s *session) {
 
 // The action keeps the error, whose traceback keeps the refused State.
 func failedOpenFreesConnections(s *session) {
+	s = s.another("same-process")
 	s.do("openAgainAndKeepError").wantError("TypeError: .*already has a State")
 	s.awaitConnections(1)
 }
 
-// A program with such a function runs until its pool is empty, so it must still start.
-func pooledConnectionWarns(s *session) {
-	s.another("pooled-connection").add("a").wantItems("a")
-	s.start("hasLogged", "from a pool, which the State will drain").wantValue(true)
+// The service would run only until its pool is empty.
+func pooledConnection(s *session) {
+	s.open("pooled-connection").wantError("TypeError: .*from a pool, which the State would drain")
+}
+
+// A proxy may reject the settings. The State still works, but its operator must know.
+func rejectedLockTimeouts(s *session) {
+	s = s.another("rejects-settings")
+	s.add("a").wantItems("a")
+	s.start("countWarningsWith", "no settings for "+s.table).wantValue(1)
 }
 
 // The codec would store the value as one string of JSON.

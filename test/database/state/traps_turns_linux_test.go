@@ -1,12 +1,19 @@
 package state
 
-import "time"
+import (
+	"fmt"
+	"slices"
+)
 
 // turnTraps check that onDeadline is called until it succeeds, and overwrites no other change.
 var turnTraps = []trap{
-	{"deadline-slow-callback", all, withDeadline(slowCallback)},
+	{"deadline-stopped-callback", all, withDeadline(stoppedCallback)},
+	{"deadline-link-lost", all, withDeadline(linkLostDuringCallback)},
+	{"deadline-late-write-in-turn", all, withDeadline(lateWriteInTurn)},
+	{"deadline-equal", all, withDeadline(equalDeadlines)},
 	{"deadline-behind-last-read", batching, withDeadline(behindLastRead)},
 	{"deadline-request-waits", all, withDeadline(requestWaits)},
+	{"deadline-leaves-threads", threads, withDeadline(slowCallbackLeavesThreads)},
 	{"deadline-change-after-turn", all, withDeadline(changeAfterTurn)},
 	{"deadline-retried-hook", all, withDeadline(retriedHook)},
 	{"deadline-hung-callback-moves", all, withDeadline(hungCallbackMoves)},
@@ -18,11 +25,8 @@ var turnTraps = []trap{
 }
 
 const (
-	// turnLength is how long the other calls of a key wait for onDeadline.
-	turnLength = 5 * time.Second
-
-	changedMeanwhile = "StateError: .*has changed"
-	leavesDeadline   = "TypeError: .*left the deadline"
+	refusedChange  = "StateError: .*has failed or was told to stop"
+	leavesDeadline = "TypeError: .*left the deadline"
 )
 
 // wantPending checks that a call has no result yet.
@@ -35,38 +39,46 @@ func (c *call) wantPending() {
 	}
 }
 
-// Requests proceed after the turn's length. So does a call of the callback that has other headers.
-func slowCallback(d *timed) {
+// Once the agent says stop, changes proceed, and those of the callback are refused.
+func stoppedCallback(d *timed) {
 	d.set(past, "old")
-	begin := time.Now()
 	first := d.expire(due(past, "old"))
-	d.add("new").wantValue(due(past, "old", "new"))
-	if waited := time.Since(begin); waited < turnLength-100*time.Millisecond {
-		d.t.Errorf("the request has waited %v, want %v", waited, turnLength)
-	}
+	request := d.add("new")
+	d.letStart()
+	request.wantPending()
+	first.hook.stop()
+	request.wantValue(due(past, "old", "new"))
+	d.eventually("onDeadline is not told to stop", func() bool { return string(d.start("isStopped", 0).wantSuccess()) == "true" })
 
-	first.delete().wantError(changedMeanwhile)
+	first.delete().wantError(refusedChange)
 	first.copiesHeaders = true
-	first.merge(due(0)).wantError(changedMeanwhile)
-	first.throw("refused").wantError(".*refused")
+	first.merge(due(0)).wantError(refusedChange)
 	d.wantCart(past, "old", "new")
-	d.expire(due(past, "old", "new")).deleteAndEnd()
+	d.expire(due(past, "old", "new")).deleteAndEnd() // although the first may still run
 }
 
-// The hook responds with the deadline of its last read. A change in the same batch could store an
-// earlier one, which seems to have an alarm already.
+// Without its link, a callback would never be told to stop.
+func linkLostDuringCallback(d *timed) {
+	d.set(past)
+	c := d.expire(due(past))
+	_ = d.link().conn.Close()
+	d.eventually("onDeadline is not told to stop", func() bool { return string(d.start("isStopped", 0).wantSuccess()) == "true" })
+	c.delete().wantError(refusedChange)
+}
+
+// The reply has the deadline of the last read. A change in the same batch could store an earlier one,
+// which seems to have an alarm already.
 func behindLastRead(d *timed) {
 	d.set(past)
-	slow := d.expire(due(past))
-	d.get().wantSuccess() // the turn has ended
+	c := d.expire(due(past))
 
 	write := d.holdWrite("a")
-	first := d.merge(due(past+1, "a"))
+	first := c.merge(due(past+1, "a"))
 	write.await()
-	before := d.merge(due(later, "b"))
-	hook := slow.end()
+	before := c.merge(due(later, "b"))
+	hook := c.end()
 	d.letStart()
-	after := d.merge(due(soon, "c"))
+	after := c.merge(due(soon, "c"))
 	d.awaitQueued()
 	write.deliver()
 
@@ -77,35 +89,63 @@ func behindLastRead(d *timed) {
 	d.wantCart(soon, "a", "b", "c")
 }
 
-// A request sees the result of the whole callback, not only of its first change.
+// A write that has failed before the turn takes effect during it.
+func lateWriteInTurn(d *timed) {
+	d.set(past, "old")
+	c := d.expire(due(past, "old"))
+	d.exec(fmt.Sprintf(`UPDATE {table} SET version = version + 1, value = '{"items":["new"],"at":%d}' WHERE epoch > 0`, soon))
+	c.delete().wantError("StateError: .*another writer")
+	c.delete().wantError("StateError: .*has changed since")
+	d.wantCart(soon, "new")
+}
+
+// A change sees the result of the whole callback, not only of its first change. A read does not wait.
 func requestWaits(d *timed) {
 	d.set(past, "old")
 	c := d.expire(due(past, "old"))
 	c.merge(due(past, "expiring")).wantValue(due(past, "old", "expiring"))
-	request, read := d.merge(due(soon, "new")), d.get()
+	request := d.merge(due(soon, "new"))
 	d.letStart()
+	d.get().wantValue(due(past, "old", "expiring"))
 	c.copiesHeaders = true
 	c.delete().wantSuccess()
 	request.wantPending()
-	read.wantPending()
 
 	c.end().finish()
 	request.wantValue(due(soon, "new"))
-	read.wantSuccess()
 	d.wantCart(soon, "new")
 }
 
-// A callback that has not awaited its work still overwrites nothing.
+// Only four changes wait for a slow callback. Otherwise one busy key takes all threads of the server.
+func slowCallbackLeavesThreads(d *timed) {
+	d.set(past)
+	c := d.expire(due(past))
+	var requests []*call
+	for range 5 {
+		requests = append(requests, d.add("new"))
+	}
+	hasResult := func(c *call) bool { return len(c.result) > 0 }
+	d.eventually("all changes wait", func() bool { return slices.ContainsFunc(requests, hasResult) })
+	refused := slices.IndexFunc(requests, hasResult)
+	requests[refused].wantError("StateError: .*4 other changes already wait")
+
+	c.deleteAndEnd()
+	for _, request := range slices.Delete(requests, refused, refused+1) {
+		request.wantSuccess()
+	}
+}
+
+// A task of a callback that has succeeded may store, like one of a request.
 func changeAfterTurn(d *timed) {
 	d.set(past)
 	c := d.expire(due(past))
 	c.deleteAndEnd()
 	d.set(soon, "new")
-	c.delete().wantError(changedMeanwhile)
-	d.wantCart(soon, "new")
+	c.merge(due(soon, "answer")).wantSuccess()
+	d.wantCart(soon, "new", "answer")
 }
 
-// The agent retries a hook that has timed out, although its callback still runs.
+// A key has one callback at a time.
 func retriedHook(d *timed) {
 	d.set(past)
 	c := d.expire(due(past))
@@ -133,18 +173,24 @@ func callbackThrows(d *timed) {
 	d.letStart()
 	failing.throw("no stock").wantError("(Error|Exception): no stock")
 	request.wantSuccess()
+	failing.delete().wantError(refusedChange)
 	d.expire(due(past, "a", "b")).deleteAndEnd()
 }
 
 // A hook that succeeded would be called again immediately, for ever. After a failure, the leader backs off.
 func leftDeadline(d *timed) {
 	d.set(past)
-	d.expire(due(past)).end().wantError(leavesDeadline)
+	c := d.expire(due(past))
+	c.end().wantError(leavesDeadline)
+	c.delete().wantError(refusedChange) // it has not awaited this
+}
 
+// Several deadlines can have the same time, so any change of the value is progress.
+func equalDeadlines(d *timed) {
+	d.set(past)
 	c := d.expire(due(past))
 	c.merge(due(past, "a")).wantSuccess()
-	c.end().wantError(leavesDeadline)
-	d.wantCart(past, "a")
+	c.end().wantNext(past)
 }
 
 // So would one whose deadline comes from the clock, and not from the value.

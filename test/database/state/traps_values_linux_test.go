@@ -47,11 +47,11 @@ func largeNumbers(s *session) {
 }
 
 func foreignValue(s *session) {
-	for i, value := range []string{`v2:{"items":[]}`, "7", "null", ""} {
+	for i, value := range []string{`v:{"items":[]}`, "7", "null", ""} {
 		s := s.of(fmt.Sprint("cart/", i))
 		s.exec(fmt.Sprintf("INSERT INTO {table} VALUES ('%s', 1, 0, '%s')", s.identity, value))
 		for _, action := range []string{"get", "touch", "delete"} {
-			s.do(action).wantError("StateError: .*schema number")
+			s.do(action).wantError("StateError: .*no JSON object or array")
 		}
 		if got := s.stored(); got.value.String != value || got.version != 0 {
 			s.t.Errorf("got the row %v, want the value %q and no write", got, value)
@@ -80,12 +80,6 @@ func contextOfCaller(s *session) {
 // The log gets the failure that no caller receives, and no other. All rows share that log.
 func failureWithoutAwait(s *session) {
 	s.of("cart/" + s.name).do("logOfFailures").wantValue([]string{"sold out"})
-}
-
-// A Buffer comes back as an object, but a refusal would stop programs that rely on that.
-func bufferWarns(s *session) {
-	s.do("addBuffer").wantValue([]string{`the field "items[0]" is a Buffer, which JSON stores as { type, data }: use a string, such as base64`})
-	s.wantStored(map[string]any{"type": "Buffer", "data": []int{1}})
 }
 
 func wrongHeaders(s *session) {

@@ -1,10 +1,12 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"testing"
 
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/sqlstate"
 	"github.com/berth/berth/placement"
@@ -29,7 +31,38 @@ func TestTakeTurns(t *testing.T) {
 	t.Parallel()
 	d := startDatabases(t)
 	t.Run("postgres", func(t *testing.T) { takeTurns(t, startSessions(t, d, onPostgres)) })
-	t.Run("mariadb", func(t *testing.T) { takeTurns(t, startSessions(t, d, onMariaDB)) })
+	t.Run("mariadb", func(t *testing.T) { takeTurns(t, startSessions(t, d, onMySQL)) })
+}
+
+// The steps of migrate and Go's Schema are the same number.
+func TestTakeTurns_Steps(t *testing.T) {
+	t.Parallel()
+	d := databases{postgres: startPostgres(t)}
+	for _, s := range startSessions(t, d, pg|psycopg2) {
+		id := placement.Identity{Kind: "cart", Key: s.name}
+		s = s.another("two-steps").of("cart/" + id.Key).under(2)
+		openInGo := func(schema int) *lookupclient.State[cart] {
+			state, err := sqlstate.OpenWith[cart](t.Context(), s.database.DB, sqlstate.Options{Table: s.table, Schema: schema})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return state
+		}
+		older, newer := openInGo(1), openInGo(2)
+		if _, err := older.Store.Claim(t.Context(), id, 1); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := older.Store.Write(t.Context(), id, 1, cart{[]any{"a"}}); err != nil {
+			t.Fatal(err)
+		}
+		s.get().wantItems("a", "second")
+		if _, err := older.Store.Claim(t.Context(), id, 3); !errors.Is(err, sqlstate.ErrValue) {
+			t.Errorf("with schema 1, Go got %v, want ErrValue", err)
+		}
+		if got, err := newer.Store.Claim(t.Context(), id, 4); err != nil || !reflect.DeepEqual(got.Items, []any{"a", "second"}) {
+			t.Errorf("with schema 2, Go has loaded %v and %v, want a and second", got.Items, err)
+		}
+	}
 }
 
 func takeTurns(t *testing.T, sessions []*session) {
@@ -77,13 +110,13 @@ func TestRestart(t *testing.T) {
 		sessions[i].add("a").wantItems("a")
 	}
 	d.postgres.stop()
-	d.mariadb.stop()
+	d.mysql.stop()
 	for _, s := range sessions {
 		s.add("lost").wantError(databaseFailed)
 		s.get().wantError(databaseFailed)
 	}
 	d.postgres.start()
-	d.mariadb.start()
+	d.mysql.start()
 	for _, s := range sessions {
 		s.awaitRecovery()
 		s.add("b").wantItems("a", "b")

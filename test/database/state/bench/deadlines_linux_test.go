@@ -32,7 +32,7 @@ func BenchmarkStateDeadlines(b *testing.B) {
 	for _, f := range timerFrameworks {
 		b.Run(f.name, func(b *testing.B) {
 			l := proctest.New(b)
-			timed := s.startTimers(l, f, "deadline", "--alarms")
+			timed := s.startTimers(l, f, "deadline")
 			b.Run("postpone", func(b *testing.B) {
 				plain := s.startTimers(proctest.New(b), f, "plain")
 				s.compare(b, oneKey, []service{{name: "plain", addresses: addressesOf(plain)}, {name: "deadline", addresses: addressesOf(timed)}})

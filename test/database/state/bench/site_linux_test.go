@@ -21,6 +21,8 @@ import (
 
 var role = flag.String("role", "", "set by package slowdisk for its own process")
 
+var ownDisk = flag.Bool("own-disk", false, "syncs take the time of the machine's disk, instead of 2 ms")
+
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if *role != slowdisk.Role {
@@ -37,6 +39,8 @@ type site struct {
 	lab *proctest.Lab
 	db  *sql.DB
 	url string
+
+	diskPID int // of the process that delays the syncs
 }
 
 func newSite(b *testing.B) *site {
@@ -48,15 +52,19 @@ func newSite(b *testing.B) *site {
 	}
 
 	runtime.LockOSThread() // for ever, because only this thread's children get the slow disk
-	delayer, err := slowdisk.Start()
-	l.Must(err)
-	b.Cleanup(func() { _ = delayer.Kill() })
+	if !*ownDisk {
+		delayer, err := slowdisk.Start()
+		l.Must(err)
+		b.Cleanup(func() { _ = delayer.Kill() })
+		s.diskPID = delayer.PID()
+	}
 	source := proctest.StartPostgres(b, "fsync=on", "max_connections=300")
 	for _, server := range servers {
 		l.Must(server.StartOnThisThread())
 	}
 
 	s.url = "postgres://test@/postgres?" + strings.Fields(source)[0] // host=DIRECTORY
+	var err error
 	s.db, err = sql.Open("postgres", source)
 	l.Must(err)
 	b.Cleanup(func() { _ = s.db.Close() })
@@ -90,8 +98,13 @@ type framework struct {
 }
 
 func (f framework) command(storage, port, url string) []string {
+	return slices.Concat(withLibraries(), f.program, []string{storage, port, url})
+}
+
+// withLibraries returns the start of a service's command.
+func withLibraries() []string {
 	pythonPath := "PYTHONPATH=" + proctest.RepoPath("state/python") + ":" + os.Getenv("PYTHONPATH")
-	return slices.Concat([]string{"env", "NODE_ENV=production", "PYTHONDONTWRITEBYTECODE=1", pythonPath}, f.program, []string{storage, port, url})
+	return []string{"env", "NODE_ENV=production", "PYTHONDONTWRITEBYTECODE=1", pythonPath}
 }
 
 // startStateless starts the instances that lock the row, and returns their addresses.

@@ -19,7 +19,6 @@ const carts = await State.open(pool, `express-${mode}`, /** @type {Cart} */ (ini
 });
 
 const app = express().set("etag", false);
-app.post("/berth/alarm", async (req, res) => res.json(await State.alarm(req.headers)));
 app.get("/carts/:key", async (req, res) => res.json(await carts.get(req.headers)));
 app.post("/carts/:key", async (req, res) => {
   res.json(await carts.update(req.headers, (cart) => {

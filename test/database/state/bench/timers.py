@@ -30,11 +30,6 @@ async def start() -> None:
     app.state.carts = await AsyncState.open(pool, f"fastapi-{mode}", INITIAL, **options)
 
 
-@app.post("/berth/alarm")
-async def alarm(request: Request) -> JSONResponse:
-    return JSONResponse(await AsyncState.alarm(request.headers))
-
-
 @app.get("/carts/{key}")
 async def show(key: str, request: Request) -> JSONResponse:
     return JSONResponse(await app.state.carts.get(request.headers))

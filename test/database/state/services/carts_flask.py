@@ -19,7 +19,7 @@ connect = partial(
     keepalives_idle=5,
     keepalives_interval=2,
 )
-carts = State[Cart](connect, "cart", {"items": []}, lazy=True)
+carts = State[Cart](connect, "cart", {"items": []})
 
 
 @app.post("/carts/<key>")

@@ -12,15 +12,18 @@ const periodMs = lifetimeMs;
 const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 3000 });
 const app = express().use(express.text({ type: "*/*" }));
 
-const carts = await State.open(pool, "cart", /** @type {Cart} */ ({ items: [], expires: null }), {
-  deadline: (cart) => cart.expires, // Unix milliseconds, a Date, or null
-  async onDeadline(headers, cart) {
-    await releaseStock(cart.items);
-    await carts.delete(headers);
+const carts = await State.open(pool, "cart", /** @type {Cart} */ ({ items: [], expires: null, outbox: [], expired: null }), {
+  deadline: (cart) => cart.expired ?? cart.expires, // Unix milliseconds, a Date, or null
+  async onDeadline(headers, _, { signal }) {
+    const { outbox, expired, expires } = await carts.update(headers, (cart) => {
+      if (cart.expired === null) Object.assign(cart, { outbox: cart.items, expired: cart.expires, items: [], expires: null });
+    });
+    await releaseStock(outbox, { idempotencyKey: `${headers["berth-identity"]} ${expired}`, signal });
+    if (expires === null) await carts.delete(headers);
+    else await carts.update(headers, (cart) => { Object.assign(cart, { outbox: [], expired: null }); });
   },
 });
 
-app.post("/berth/alarm", async (req, res) => res.json(await State.alarm(req.headers)));
 app.post("/carts/:key", async (req, res) => {
   res.json(await carts.update(req.headers, (cart) => {
     cart.items.push(req.body);
@@ -36,6 +39,8 @@ const reminders = await State.open(pool, "reminder", /** @type {Reminder} */ ({ 
   },
 });
 
+app.post("/admin/sweep", async (req, res) => res.json(await carts.sweep()));
+
 app.get("/carts/:key", async (req, res) => res.json(await carts.get(req.headers)));
 app.put("/reminders/:key", async (req, res) => {
   res.json(await reminders.update(req.headers, (reminder) => { Object.assign(reminder, { to: req.body, next: Date.now() }); }));
@@ -43,14 +48,17 @@ app.put("/reminders/:key", async (req, res) => {
 app.listen(Number(process.argv[2]), "127.0.0.1");
 
 /**
- * @typedef {{ items: string[], expires: number | null }} Cart
+ * @typedef {{ items: string[], expires: number | null, outbox: string[], expired: number | null }} Cart
  * @typedef {{ to: string, next: number | null }} Reminder
  */
 
-/** @param {string[]} items */
-async function releaseStock(items) {
+/**
+ * @param {string[]} items
+ * @param {{ idempotencyKey: string, signal: AbortSignal }} options
+ */
+async function releaseStock(items, { signal }) {
   await appendFile("released.jsonl", `${JSON.stringify({ items, time: Date.now() })}\n`);
-  await sleep(100); // as another service would take, so that requests arrive meanwhile
+  await sleep(100, undefined, { signal }); // as another service would take, so that requests arrive meanwhile
 }
 
 /**

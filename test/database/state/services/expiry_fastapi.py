@@ -13,9 +13,20 @@ from expiry_stock import LIFETIME_SECONDS, Cart, release_stock
 from fastapi import FastAPI, Request
 
 
-async def expire(headers: Any, cart: Cart) -> None:
-    await asyncio.to_thread(release_stock, cart["items"])
-    await app.state.carts.delete(headers)
+def fill_outbox(cart: Cart) -> None:
+    if cart["expired"] is None:
+        cart["outbox"], cart["items"] = cart["items"], []
+        cart["expired"], cart["expires"] = cart["expires"], None
+
+
+async def expire(headers: Any, _: Cart) -> None:
+    carts: AsyncState[Cart] = app.state.carts
+    cart = await carts.update(headers, fill_outbox)
+    await asyncio.to_thread(release_stock, cart["outbox"])
+    if cart["expires"] is None:
+        await carts.delete(headers)
+    else:
+        await carts.update(headers, lambda cart: cart.update({"outbox": [], "expired": None}))
 
 
 @asynccontextmanager
@@ -24,19 +35,14 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         app.state.carts = await AsyncState[Cart].open(
             pool,
             "cart",
-            {"items": [], "expires": None},
-            deadline=lambda cart: cart["expires"],
+            {"items": [], "expires": None, "outbox": [], "expired": None},
+            deadline=lambda cart: cart["expired"] or cart["expires"],
             on_deadline=expire,
         )
         yield
 
 
 app = FastAPI(lifespan=lifespan)
-
-
-@app.post("/berth/alarm")
-async def alarm(request: Request) -> object:
-    return await AsyncState.alarm(request.headers)
 
 
 @app.post("/carts/{key}")

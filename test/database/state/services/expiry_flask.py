@@ -23,23 +23,28 @@ connect = partial(
 )
 
 
-def expire(headers: Any, cart: Cart) -> None:
-    release_stock(cart["items"])
-    carts.delete(headers)
+def fill_outbox(cart: Cart) -> None:
+    if cart["expired"] is None:
+        cart["outbox"], cart["items"] = cart["items"], []
+        cart["expired"], cart["expires"] = cart["expires"], None
+
+
+def expire(headers: Any, _: Cart) -> None:
+    cart = carts.update(headers, fill_outbox)
+    release_stock(cart["outbox"])
+    if cart["expires"] is None:
+        carts.delete(headers)
+    else:
+        carts.update(headers, lambda cart: cart.update({"outbox": [], "expired": None}))
 
 
 carts = State[Cart](
     connect,
     "cart",
-    {"items": [], "expires": None},
-    deadline=lambda cart: cart["expires"],  # Unix seconds, an aware datetime, or None
+    {"items": [], "expires": None, "outbox": [], "expired": None},
+    deadline=lambda cart: cart["expired"] or cart["expires"],  # Unix seconds, a datetime, or None
     on_deadline=expire,
 )
-
-
-@app.post("/berth/alarm")
-def alarm() -> Any:
-    return State.alarm(request.headers)
 
 
 @app.post("/carts/<key>")

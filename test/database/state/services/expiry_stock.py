@@ -11,6 +11,8 @@ LIFETIME_SECONDS = int(os.environ["LIFETIME_MS"]) / 1000
 class Cart(TypedDict):
     items: list[str]
     expires: float | None
+    outbox: list[str]
+    expired: float | None
 
 
 def release_stock(items: list[str]) -> None:

@@ -27,14 +27,14 @@ const deadline = (cart) => (cart.at === null ? null : forms[cart.form ?? "number
 
 /** Callbacks has the calls of one State's onDeadline. */
 class Callbacks {
-  /** @type {{ headers: any, end: (error: string | null) => void }[]} */
+  /** @type {{ headers: any, signal: AbortSignal, end: (error: string | null) => void }[]} */
   all = [];
   #events = new EventEmitter();
   #begun = on(this.#events, "begun");
 
-  /** @type {(headers: any, cart: Cart) => Promise<void>} */
-  onDeadline = (headers, cart) => new Promise((resolve, reject) => {
-    this.all.push({ headers, end: (error) => (error ? reject(new Error(error)) : resolve()) });
+  /** @type {(headers: any, cart: Cart, turn: { signal: AbortSignal }) => Promise<void>} */
+  onDeadline = (headers, cart, { signal }) => new Promise((resolve, reject) => {
+    this.all.push({ headers, signal, end: (error) => (error ? reject(new Error(error)) : resolve()) });
     this.#events.emit("begun", cart);
   });
 
@@ -57,10 +57,14 @@ export const variants = {
   deadline: withDeadline,
   "deadline-migrated": (session, target) => {
     withDeadline(session, target);
-    session.options.migrate = (/** @type {Cart} */ cart) => {
+    session.options.migrate = [(/** @type {Cart} */ cart) => {
       if (cart.expires) cart.at = cart.expires;
       delete cart.expires;
-    };
+    }];
+  },
+  "deadline-in-memory": (session, target) => {
+    withDeadline(session, target);
+    session.pool = memory();
   },
   "deadline-initial": (session, target) => {
     withDeadline(session, target);
@@ -78,7 +82,6 @@ export const variants = {
 
 /** @type {Record<string, (order: Order) => unknown>} */
 export const actions = {
-  setAlarmURL: ({ arg }) => { process.env.BERTH_ALARM_URL = arg; },
   alarm: ({ headers }) => State.alarm(headers),
   /** Sets the fields of the argument, but appends its items. */
   merge: ({ state, headers, arg }) => state.update(headers, (/** @type {Cart} */ cart) => {
@@ -87,10 +90,11 @@ export const actions = {
 
   awaitCallback: ({ notes }) => notes.callbacks.next(),
   countCallbacks: ({ notes }) => notes.callbacks.all.length,
+  isStopped: ({ notes, arg }) => notes.callbacks.all[arg].signal.aborted,
   endCallback: ({ notes, arg }) => notes.callbacks.all[arg.index].end(arg.error),
   inCallback({ state, notes, arg, ...order }) {
     const own = notes.callbacks.all[arg.index].headers;
-    const headers = arg.copiesHeaders ? { ...own } : own;
+    const headers = arg.copiesHeaders ? new Headers(own) : own;
     return arg.change ? actions.merge({ ...order, state, notes, headers, arg: arg.change }) : state.delete(headers);
   },
 

@@ -6,8 +6,8 @@ makes calls with the callback's headers.
 
 import asyncio
 import itertools
-import os
 import queue
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -45,6 +45,7 @@ def deadline(cart: Any) -> Any:
 class Callback(NamedTuple):
     headers: Any
     end: Future[None]
+    is_stopped: Callable[[], bool]
 
 
 class Callbacks:
@@ -54,17 +55,19 @@ class Callbacks:
         self.all: list[Callback] = []
         self.begun: Any = asyncio.Queue() if is_async else queue.Queue()  # the value of each
 
-    def begin(self, headers: Any, cart: Any) -> Future[None]:
-        callback = Callback(headers, Future())
+    def begin(self, headers: Any, cart: Any, is_stopped: Callable[[], bool]) -> Future[None]:
+        callback = Callback(headers, Future(), is_stopped)
         self.all.append(callback)
         self.begun.put_nowait(cart)
         return callback.end
 
-    def run_in_thread(self, headers: Any, cart: Any) -> None:
-        self.begin(headers, cart).result()
+    def run_in_thread(self, headers: Any, cart: Any, canceled: threading.Event) -> None:
+        self.begin(headers, cart, canceled.is_set).result()
 
     async def run_in_task(self, headers: Any, cart: Any) -> None:
-        await asyncio.wrap_future(self.begin(headers, cart))
+        task = asyncio.current_task()
+        assert task
+        await asyncio.wrap_future(self.begin(headers, cart, task.cancelled))
 
 
 def with_deadline(session: Session, target: Target) -> None:
@@ -90,7 +93,8 @@ def migrate(cart: Any) -> None:
 
 VARIANTS: dict[str, Variant] = {
     "deadline": with_deadline,
-    "deadline-migrated": with_deadline_and(lambda s: s.options.update(migrate=migrate)),
+    "deadline-migrated": with_deadline_and(lambda s: s.options.update(migrate=[migrate])),
+    "deadline-in-memory": with_deadline_and(lambda s: setattr(s, "pool", memory())),
     "deadline-initial": with_deadline_and(lambda s: s.initial.update(at=time.time())),
     "deadline-only": with_deadline_and(lambda s: s.options.pop("on_deadline")),
     "deadline-callback-only": with_deadline_and(lambda s: s.options.pop("deadline")),
@@ -154,11 +158,11 @@ def start_expiry_in_memory(order: Order) -> Any:
 
 
 ACTIONS: dict[str, Action] = {
-    "setAlarmURL": lambda order: os.environ.update(BERTH_ALARM_URL=order.arg),
     "alarm": lambda order: type(order.state).alarm(order.headers),
     "merge": merge,
     "awaitCallback": lambda order: order.notes["callbacks"].begun.get(),
     "countCallbacks": lambda order: len(order.notes["callbacks"].all),
+    "isStopped": lambda order: order.notes["callbacks"].all[order.arg].is_stopped(),
     "endCallback": end_callback,
     "inCallback": in_callback,
     "expireInMemory": start_expiry_in_memory,

@@ -7,6 +7,7 @@ import { State } from "berth-state";
 
 /** @type {AsyncLocalStorage<string>} */
 const tenant = new AsyncLocalStorage();
+const SET_TENANT = "SELECT set_config('app.tenant', $1, false)";
 
 /** @type {(state: any, headers: object, identity: string, item: unknown) => Promise<unknown>} */
 const add = (state, headers, identity, item) =>
@@ -27,16 +28,45 @@ export const actions = {
   }),
 };
 
+/**
+ * Prepares a connection for the caller's tenant, as a pool might with search_path or a role.
+ *
+ * @param {() => Promise<any>} connect
+ */
+async function connectAsTenant(connect) {
+  const name = tenant.getStore() ?? "";
+  const client = await connect();
+  await client.query(SET_TENANT, [name]);
+  return client;
+}
+
 /** @type {Record<string, Variant>} */
 export const variants = {
-  /** The pool prepares each connection for the caller's tenant, as it might with search_path or a role. */
   tenants({ pool }) {
     const connect = pool.connect.bind(pool);
-    pool.connect = async () => {
-      const name = tenant.getStore() ?? "";
-      const client = await connect();
-      await client.query("SELECT set_config('app.tenant', $1, false)", [name]);
-      return client;
+    pool.connect = () => connectAsTenant(connect);
+  },
+  "tenants-in-wrapper"(session) {
+    const { pool } = session;
+    const connect = () => connectAsTenant(() => pool.connect());
+    session.pool = new Proxy(pool, { get: (_, name) => (name === "connect" ? connect : pool[name]) });
+  },
+  "tenants-in-query"({ pool }) {
+    pool.on("connect", (/** @type {any} */ client) => {
+      const query = client.query.bind(client);
+      client.query = async (/** @type {object} */ statement) => {
+        await query(SET_TENANT, [tenant.getStore() ?? ""]);
+        return query(statement);
+      };
+    });
+  },
+  /** Patches pg itself, as a tracer does. */
+  "tenants-in-driver"({ pool }) {
+    const prototype = Object.getPrototypeOf(Object.getPrototypeOf(pool));
+    const { connect } = prototype;
+    prototype.connect = function () {
+      return this === pool ? connectAsTenant(connect.bind(pool)) : connect.call(this);
     };
   },
+  "acquire-listener": ({ pool }) => { pool.on("acquire", () => {}); },
 };

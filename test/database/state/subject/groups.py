@@ -4,6 +4,7 @@ import asyncio
 from contextvars import ContextVar
 from typing import Any
 
+import asyncpg
 from berth_state import AsyncState
 
 from session import Action, Order, Session, Target, Variant, create_pool
@@ -39,15 +40,60 @@ async def open_as_tenant(order: Order) -> None:
     await add(order._replace(state=state), f"{kind}/1", "a")
 
 
+async def set_tenant(connection: Any) -> None:
+    """Prepares a connection for the caller's tenant, as a pool might with search_path or a role."""
+    await connection.fetch("SELECT set_config('app.tenant', $1, false)", tenant.get())
+
+
 async def tenants(session: Session, target: Target) -> None:
-    """The pool prepares each connection for the caller's tenant, as it might with a role."""
-
-    async def set_tenant(connection: Any) -> None:
-        await connection.execute("SELECT set_config('app.tenant', $1, false)", tenant.get())
-
     session.pool = await create_pool(target, setup=set_tenant)
+
+
+class TenantPool:
+    def __init__(self, pool: Any) -> None:
+        self._pool = pool
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._pool, name)
+
+    async def acquire(self, **options: object) -> Any:
+        connection = await self._pool.acquire(**options)
+        await set_tenant(connection)
+        return connection
+
+
+def tenants_in_wrapper(session: Session, _: Target) -> None:
+    session.pool = TenantPool(session.pool)
+
+
+class TenantConnection(asyncpg.Connection):  # type: ignore[misc] # asyncpg has no types
+    async def execute(self, *arguments: object, **options: object) -> Any:
+        await set_tenant(self)
+        return await super().execute(*arguments, **options)
+
+
+async def tenants_in_query(session: Session, target: Target) -> None:
+    session.pool = await create_pool(target, connection_class=TenantConnection)
+
+
+def tenants_in_driver(session: Session, _: Target) -> None:
+    """Patches asyncpg itself, as a tracer does."""
+    acquire = asyncpg.Pool.acquire
+
+    async def acquire_as_tenant(pool: Any, **options: object) -> Any:
+        connection = await acquire(pool, **options)
+        if pool is session.pool:
+            await set_tenant(connection)
+        return connection
+
+    asyncpg.Pool.acquire = acquire_as_tenant
 
 
 ACTIONS: dict[str, Action] = {"addToAll": add_to_all, "openAsTenant": open_as_tenant}
 
-VARIANTS: dict[str, Variant] = {"tenants": tenants}
+VARIANTS: dict[str, Variant] = {
+    "tenants": tenants,
+    "tenants-in-wrapper": tenants_in_wrapper,
+    "tenants-in-query": tenants_in_query,
+    "tenants-in-driver": tenants_in_driver,
+}

@@ -34,8 +34,8 @@ class EmptyConnection:
     def cursor(self) -> "EmptyConnection":
         return self
 
-    def fetchone(self) -> object:
-        return ROW
+    def fetchall(self) -> object:
+        return [ROW]
 
     def fileno(self) -> int:
         return QUIET_SOCKET
@@ -53,8 +53,8 @@ class EmptyPool:
     async def acquire(self, **_: object) -> "EmptyPool":
         return self
 
-    async def fetchrow(self, *_: object, **__: object) -> object:
-        return ROW
+    async def fetch(self, *_: object, **__: object) -> object:
+        return [ROW]
 
     async def execute(self, *_: object, **__: object) -> str:
         return "UPDATE 1"
@@ -63,6 +63,7 @@ class EmptyPool:
         return False
 
     release = execute
+    fetchrow = fetch
 
 
 def add_item(cart: Any) -> None:

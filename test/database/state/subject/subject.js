@@ -8,6 +8,8 @@ import { State } from "berth-state";
 import * as basics from "./actions.js";
 import * as deadlines from "./deadlines.js";
 import * as groups from "./groups.js";
+import * as jobs from "./jobs.js";
+import * as shapes from "./shapes.js";
 
 /**
  * @typedef {{ port: number, user: string, table: string, kind: string, variant: string, options?: any }} Target
@@ -24,8 +26,8 @@ import * as groups from "./groups.js";
  * @typedef {(session: Session, target: Target) => void | Promise<void>} Variant modifies a session before its State opens
  */
 
-const actions = { ...basics.actions, ...deadlines.actions, ...groups.actions };
-const variants = { ...basics.variants, ...deadlines.variants, ...groups.variants };
+const actions = { ...basics.actions, ...deadlines.actions, ...groups.actions, ...jobs.actions, ...shapes.actions };
+const variants = { ...basics.variants, ...deadlines.variants, ...groups.variants, ...jobs.variants, ...shapes.variants };
 
 class OlderClient extends pg.Client {
   getTransactionStatus = /** @type {any} */ (undefined);

@@ -8,7 +8,6 @@ import json
 import re
 import sys
 import threading
-import warnings
 from typing import Any
 
 from berth_state import AsyncState, State
@@ -16,11 +15,14 @@ from berth_state import AsyncState, State
 import actions
 import deadlines
 import groups
+import jobs
+import shapes
 import variants
 from session import Order, Session, Target, awaited, connector, create_pool, then
 
-ACTIONS = actions.ACTIONS | deadlines.ACTIONS | groups.ACTIONS
+ACTIONS = actions.ACTIONS | deadlines.ACTIONS | groups.ACTIONS | jobs.ACTIONS | shapes.ACTIONS
 VARIANTS = variants.VARIANTS | deadlines.VARIANTS | groups.VARIANTS
+VARIANTS |= jobs.VARIANTS | shapes.VARIANTS
 DRIVER = sys.argv[1]
 
 sessions: dict[str, Session] = {}
@@ -63,6 +65,8 @@ def parse_opening(arg: Any) -> tuple[Session, Target]:
 def open_for_threads(order: Any) -> None:
     session, target = parse_opening(order["arg"])
     session.pool = connector(target)
+    if session.options.setdefault("lazy", False) is None:
+        del session.options["lazy"]
     if target.variant:
         VARIANTS[target.variant](session, target)
     open_state(session)
@@ -95,8 +99,6 @@ async def run_in_task(order: Any) -> None:
 
 
 def main() -> None:
-    # As in a strict test suite, which the library must not fail without a need.
-    warnings.filterwarnings("error", "the kind ")
     loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, daemon=True).start()
     running = []  # keeps the tasks alive

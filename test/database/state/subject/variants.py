@@ -1,12 +1,12 @@
 """The pools, connections and options with which the rows of the table can open a State."""
 
 import json
-from collections.abc import Callable
 from typing import Any
 
 import psycopg.adapt
 import psycopg2.extensions
 import pymysql.cursors
+from berth_state import _registry
 from berth_state.testing import memory
 
 from session import Session, Target, Variant, connector, create_pool
@@ -47,6 +47,16 @@ def kept_connection(session: Session, target: Target) -> None:
 
 def query_timeout(session: Session, target: Target) -> None:
     session.pool = connector(target, read_timeout=5)
+
+
+def rejects_settings(session: Session, target: Target) -> None:
+    class Cursor(pymysql.cursors.Cursor):
+        def execute(self, query: str, args: object = None) -> int:
+            if query.startswith("SET SESSION"):
+                raise pymysql.OperationalError(f"no settings for {target.table}")
+            return super().execute(query, args)
+
+    session.pool = connector(target, read_timeout=5, cursorclass=Cursor)
 
 
 class Latin1Loader(psycopg.adapt.Loader):
@@ -118,12 +128,20 @@ def pooled_connection(session: Session, target: Target) -> None:
     session.pool = connect
 
 
+# The sessions of a row stand for several processes, so only these get the check of their tables.
+same_process_tables: set[str] = set()
+
+
+def add_table(kind: Any, table_id: str, add: Any = _registry.add_table) -> None:
+    if kind.deadlines or kind.table in same_process_tables:
+        add(kind, table_id)
+
+
+_registry.add_table = add_table
+
+
 def in_memory(session: Session, _: Target) -> None:
     session.pool = memory()
-
-
-def migrating(migrate: Callable[[Any], object]) -> Variant:
-    return lambda session, _: session.options.update(migrate=migrate)
 
 
 VARIANTS: dict[str, Variant] = {
@@ -132,13 +150,12 @@ VARIANTS: dict[str, Variant] = {
     "unusual-settings": unusual_settings,
     "kept-connection": kept_connection,
     "query-timeout": query_timeout,
+    "rejects-settings": rejects_settings,
     "own-decoder": own_decoder,
     "own-encoder": own_encoder,
     "scalar-rows": scalar_rows,
     "json-codec": json_codec,
     "pooled-connection": pooled_connection,
+    "same-process": lambda session, _: same_process_tables.add(session.table),
     "memory": in_memory,
-    "migrate": migrating(lambda cart: cart["items"].append("migrated")),
-    "migrate-reducer": migrating(lambda cart: {**cart, "limit": 10}),
-    "migrate-set": migrating(lambda cart: cart["items"].append({1})),
 }

@@ -1,0 +1,77 @@
+package mutants
+
+// goJobMutants returns the mutants that patch the jobs and messages of lookupclient.State. A row of TestJobs
+// in test/database detects each.
+func goJobMutants() []Mutant {
+	const (
+		state    = "lookupclient/state.go"
+		header   = "lookupclient/state_header.go"
+		row      = "lookupclient/state_jobs_row.go"
+		run      = "lookupclient/state_jobs_run.go"
+		receive  = "lookupclient/state_jobs_receive.go"
+		column   = "lookupclient/sqlstate/header.go"
+		post     = "lookupclient/service/post.go"
+		recovery = "lookupclient/activation_alarm_recovery.go"
+		alarm    = "lookupclient/activation_alarm.go"
+
+		rows = "TestJobs"
+	)
+	mutant := func(name, about, test string, patches ...patch) Mutant {
+		return Mutant{
+			Name: "go-" + name, About: about, Checkers: []string{"durable"},
+			Package: "test/database", Test: test, Gap: "the workloads have no SQL database", patches: patches,
+		}
+	}
+	return []Mutant{
+		mutant("result-without-token", "the result of a job that was just replaced is stored", rows,
+			patch{run, "			return nil, errTokenGone\n", "			return j.applyJobChange(v, h, result)\n"}),
+		mutant("update-without-token", "a job that was just replaced still changes the value", rows,
+			patch{run, "h.find(token) == nil || attempt.Err() != nil", "attempt.Err() != nil"}),
+		mutant("attempt-never-ends", "a goroutine of a failed attempt still changes the value", rows,
+			patch{run, "j.updateFor(callCtx, handling, ", "j.updateFor(callCtx, context.WithoutCancel(handling), "}),
+		mutant("result-not-kept", "a job runs again after the commit of its result has failed", rows,
+			patch{run, "		kept.add(token, result)\n", ""}),
+		mutant("handler-error-is-outage", "a failing handler is called every few seconds", rows,
+			patch{run, "			err = &jobs.HandlerError{Err: err}\n", ""}),
+		mutant("move-waits-for-job", "a job that ignores its context holds up its key's move", rows,
+			patch{run, "	case <-ctx.Done():\n", ""}),
+		mutant("job-without-alarm", "a write that lands late adds a job that nothing wakes", rows,
+			patch{row, "if change.alarmMs != 0 {", "if false {"}),
+		mutant("alarm-ignores-jobs", "the result of Kind.Alarm ends the alarm of a waiting job", rows,
+			patch{alarm, "next, err := a.withJobsAlarm(deadline)", "next, err := deadline, error(nil)"}),
+		mutant("end-alarm-ignores-jobs", "EndAlarm ends the alarm of a waiting job", rows,
+			patch{alarm, " || a.needsAlarmForJobs()", ""}),
+		mutant("load-sets-no-alarm", "after a restore, a load does not set the alarm of a job", rows,
+			patch{recovery, " && !a.needsAlarmForJobs()", ""}),
+		mutant("job-keeps-key-active", "a waiting job turns off the default IdleTimeout", rows,
+			patch{row, "context.AfterFunc(a.scope.Context(), ", "context.AfterFunc(a.Context(), "}),
+		mutant("leave-aborts-jobs", "a rollout does not let running jobs finish", rows,
+			patch{"lookupclient/member_jobs.go", "l.m.jobs == nil || d.hasEnded", "true"}),
+		mutant("key-error-ignored", "a change is stored without the message that it has failed to send", rows,
+			patch{"lookupclient/state_key.go", "		k.err = cmp.Or(k.err, err)\n", ""}),
+		mutant("batch-forgets-jobs", "a change of a batch erases the jobs of the earlier ones", rows,
+			patch{"lookupclient/state_batch_write.go", "c.apply(v, b.latestHeader())", "c.apply(v, b.cell.storedHeader())"}),
+		mutant("delete-keeps-jobs", "State.Delete does not cancel jobs", rows,
+			patch{state, "h.withoutJobs(), nil", "h, nil"}),
+		mutant("delete-drops-messages", "a deletion drops the messages that are committed", rows,
+			patch{header, "return !e.IsMessage() })", "return true })"}),
+		mutant("load-drops-floor", "the next owner applies a late copy of a message", rows,
+			patch{header, "receipts: stored.Receipts, floor: stored.Floor}", "receipts: stored.Receipts}"}),
+		mutant("receipt-not-stored", "a message whose ack is lost is applied again", rows,
+			patch{receive, "next.receipts, next.floor = received.Receipts, received.Floor", "next.floor = received.Floor"}),
+		mutant("failed-message-stored", "a message that has failed leaves a part of its change", rows,
+			patch{receive, "				*v, h = after, next\n			}\n", "				h = next\n			}\n			*v = after\n"}),
+		mutant("plain-state-loads-jobs", "a State without jobs loads a row with one, and erases it", rows,
+			patch{column, `case header != "":`, "case false:"}),
+		mutant("wrapper-erases-jobs", "a wrapper of the Store that drops its context erases the jobs", rows,
+			patch{column, "if s.hasJobs.Load() {", "if false {"}),
+		mutant("watch-ends-without-turn", "a handler continues beside another after its watch", rows,
+			patch{"lookupclient/state_watch.go", "		defer a.unpark(r)\n", ""}),
+		mutant("clients-send-messages", "a delivery needs no member's secret", rows,
+			patch{post, "		case !s.post.Admit(w, req):\n", ""}),
+		mutant("sender-kind-unchecked", "a process sends in the name of a kind that its certificate lacks", "TestJobs_Certificates",
+			patch{post, "!trust.Admit(w, req, jobs.SenderOf(req).Kind)", "false"}),
+		mutant("receiver-kind-unchecked", "a process sends to a kind that its certificate lacks", "TestJobs_Certificates",
+			patch{post, "!trust.Admit(w, req, jobs.ReceiverOf(req).Kind)", "false"}),
+	}
+}

@@ -1,0 +1,250 @@
+package mutants
+
+import "slices"
+
+// jobRule is a rule of jobs or messages, with the patch that removes it, and the test that then fails.
+type jobRule struct{ name, about, test, file, text, with string }
+
+// jobMutants returns the mutants that break the rules in docs/internals/jobs.md.
+func jobMutants() []Mutant {
+	return slices.Concat(
+		mutantsOf("lookupclient/jobs", "progress", runnerRules),
+		mutantsOf("lookupclient/jobs", "requests", messageRules),
+		mutantsOf("cmd/internal/agent", "requests", agentJobRules),
+	)
+}
+
+func mutantsOf(pkg, checker string, rules []jobRule) (list []Mutant) {
+	for _, r := range rules {
+		list = append(list, Mutant{
+			Name: r.name, About: r.about, Checkers: []string{checker}, Package: pkg, Test: r.test, Gap: "the workloads have no jobs",
+			patches: []patch{{pkg + "/" + r.file, r.text, r.with}},
+		})
+	}
+	return list
+}
+
+var runnerRules = []jobRule{
+	{
+		"job-starts-early", "a job starts before its time", "TestJob_RunsAtItsTimeWithOneWrite",
+		"queue.go", "&& max(e.At, l.pausedUntil) <= now", "&& l.pausedUntil <= now",
+	},
+	{
+		"job-without-timer", "a later job waits for an alarm", "TestJob_RunsAtItsTimeWithOneWrite",
+		"queue.go", "q.timer.Reset(delay)", "q.timer.Stop()",
+	},
+	{
+		"first-attempt-stored", "each job costs a further write", "TestJob_RunsAtItsTimeWithOneWrite",
+		"attempt.go", "if !isFirstAttempt {", "if !isFirstAttempt || true {",
+	},
+	{
+		"crash-not-recorded", "a job that kills its process runs again without a backoff", "TestJob_CrashesBackOff",
+		"attempt.go", "!hasRun && job.wasAddedUnder(q.epoch)", "!hasRun",
+	},
+	{
+		"crash-never-stuck", "a job that kills its process raises no alert", "TestJob_CrashesBackOff",
+		"attempt.go", "isInterrupted && attempt >= stuckAttempt", "isInterrupted && false",
+	},
+	{
+		"retry-not-recorded", "a side effect repeats throughout an outage of the database", "TestJob_WaitsForDatabase",
+		"attempt.go", "!hasRun && job.wasAddedUnder(q.epoch)", "job.wasAddedUnder(q.epoch)",
+	},
+	{
+		"retry-without-pause", "an attempt that cannot be stored is repeated too soon", "TestJob_WaitsForDatabase",
+		"queue.go", "l.pause(retryPause)", "l.pause(retryPause / 10)",
+	},
+	{
+		"handler-backoff-short", "a handler's error repeats its side effect every 4 s", "TestJob_Backoff",
+		"attempt.go", "= backoffMax, stuckAttempt", "= outageBackoffMax, stuckAttempt",
+	},
+	{
+		"outage-backoff-long", "a job waits for up to an hour after an outage", "TestJob_Backoff",
+		"attempt.go", ":= outageBackoffMax, stuckOutageAttempt", ":= backoffMax, stuckOutageAttempt",
+	},
+	{
+		"never-stuck", "a job that keeps failing raises no alert", "TestJob_Backoff",
+		"attempt.go", "attempt.Number >= stuckFrom", "stuckFrom < 0",
+	},
+	{
+		"unknown-job-runs", "a release runs a job whose name it lacks", "TestJob_UnknownNameWaits",
+		"queue.go", "case !q.key.HasJob(e.Name):", "case false:",
+	},
+	{
+		"canceled-job-goes-on", "a canceled job is not aborted", "TestJob_Aborts",
+		"queue.go", "e.own.cancel(errCanceled)", "_ = errCanceled",
+	},
+	{
+		"abort-is-failure", "an aborted attempt is stored as a failure", "TestJob_Aborts",
+		"attempt.go", "case ctx.Err() != nil:", "case false:",
+	},
+	{
+		"closed-queue-starts", "an activation that has ended starts a job", "TestQueue_ClosedStartsNothing",
+		"queue.go", "q.isClosed = true", "q.isClosed = false",
+	},
+	{
+		"jobs-unlimited", "any number of jobs run at once", "TestRunner_LimitsEachName",
+		"runner.go", "make(chan struct{}, RunningMax)", "make(chan struct{}, 2*RunningMax)",
+	},
+	{
+		"jobs-share-limit", "one slow job delays those with other names", "TestRunner_LimitsEachName",
+		"attempt.go", "slotGroup{q.id.Kind, job.Name}", `slotGroup{q.id.Kind, "all"}`,
+	},
+	{
+		"drain-starts-job", "a draining member starts a job that it may have to abort", "TestDrain_MovesInsteadOfStarting",
+		"runner.go", "	r.beginDraining()\n", "",
+	},
+	{
+		"drain-starts-next-job", "a draining member starts the job that a result has scheduled", "TestDrain_MovesAfterResult",
+		"queue.go", "&& l.awaitsMove():", "&& false:",
+	},
+	{
+		"drain-ignores-jobs", "a drain does not wait for running jobs", "TestDrain_MovesAfterResult",
+		"runner.go", "r.running == 0 && r.idle != nil", "r.idle != nil",
+	},
+	{
+		"move-aborts-job", "a key moves although it has a running job", "TestDrain_StartsBesideRunningJob",
+		"queue.go", "(q.running == 0 || q.isMoving)", "true",
+	},
+	{
+		"alarm-not-ahead", "each job that is due causes an alarm", "TestAlarmTime",
+		"entry.go", "max(atMs, time.Now().Add(recoveryDelay).UnixMilli())", "atMs",
+	},
+}
+
+var messageRules = []jobRule{
+	{
+		"message-without-receipt", "a message whose ack is lost is applied again", "TestSeeded",
+		"header.go", "case slices.Contains(h.Receipts, m.Token):", "case false:",
+	},
+	{
+		"floor-not-checked", "a late copy is applied after its receipt is gone", "TestSeeded",
+		"header.go", "case m.Stamp <= h.Floor:", "case false:",
+	},
+	{
+		"floor-not-raised", "a forgotten receipt leaves no floor", "TestSeeded",
+		"header.go", "max(h.Floor, m.Stamp)", "max(h.Floor, 0)",
+	},
+	{
+		"floor-falls", "the receipt of an old message lowers the floor", "TestHeader_Receive",
+		"header.go", "max(h.Floor, m.Stamp)", "m.Stamp",
+	},
+	{
+		"floor-before-receipt", "a message that has a receipt is refused", "TestHeader_Receive",
+		"header.go", "Contains(h.Receipts, m.Token):", "Contains(h.Receipts, m.Token) && m.Stamp > h.Floor:",
+	},
+	{
+		"receipts-unlimited", "a key's receipts grow without a limit", "TestHeader_Receive",
+		"header.go", "case len(h.Receipts) >= ReceiptsMax:", "case false:",
+	},
+	{
+		"receipt-stays", "a receiver keeps each receipt", "TestSeeded",
+		"header.go", "return forgotten[token]", "return false",
+	},
+	{
+		"message-overtakes", "a message is applied although an earlier one has failed", "TestSeeded",
+		"header.go", "new(*HandlerError))\n\t\t\t\treturn ack", "new(*HandlerError))\n\t\t\t\tcontinue",
+	},
+	{
+		"stamp-falls", "a late amendment lowers a message's stamp", "TestHeader_Amend",
+		"header.go", "max(e.Stamp, a.Stamp)", "cmp.Or(a.Stamp, e.Stamp)",
+	},
+	{
+		"floor-not-stored", "a header with only a floor counts as empty", "TestHeader_Amend",
+		"header.go", " && h.Floor == 0", "",
+	},
+	{
+		"refused-is-sent", "a sender takes a refused message for applied", "TestSeeded",
+		"delivery.go", "isApplied := i < ack.Applied;", "isApplied := i < ack.Applied || ack.Floor > 0;",
+	},
+	{
+		"removed-before-forget", "a sender removes a message whose receipt remains", "TestSeeded",
+		"delivery.go", "case isApplied && d.IsForget:", "case isApplied:",
+	},
+	{
+		"stamp-trusts-clock", "a message waits until the sender's clock has passed the floor", "TestMessage_PassesSkewedFloor",
+		"delivery.go", "max(now.UnixMilli(), ack.Floor+stampLead.Milliseconds())", "now.UnixMilli()",
+	},
+	{
+		"forget-at-once", "a receipt is forgotten at once, so the floor refuses pending messages", "TestMessage_LeavesOnlyFloor",
+		"delivery.go", "At: now.Add(forgetDelay).UnixMilli()", "At: now.UnixMilli()",
+	},
+	{
+		"delivery-unlimited", "a delivery has any number of messages", "TestMessage_LeavesOnlyFloor",
+		"delivery.go", "min(len(messages), deliveryMax)", "len(messages)",
+	},
+	{
+		"new-message-ends-backoff", "each new message repeats an earlier one that has failed", "TestMessage_FailureHoldsUpOnlyItsRoute",
+		"queue.go", "if seen[e.route()] {", "if false {",
+	},
+	{
+		"waiting-messages-stay-due", "the messages behind a failed one keep the alarm due", "TestMessage_FailureHoldsUpOnlyItsRoute",
+		"delivery.go", "q.fail(ctx, messages, err)", "q.fail(ctx, messages[:1], err)",
+	},
+	{
+		"any-ack-fits", "an empty ack repeats its delivery without a pause", "TestMessage_PausesAfterBadReply",
+		"delivery.go", `a.Failure != "" || a.Floor >= d.Messages[a.Applied].Stamp`, "true",
+	},
+	{
+		"delivery-never-ends", "a silent receiver keeps its slot", "TestMessage_SilentReceiverDelaysNoOtherKind",
+		"delivery.go", "WithTimeout(ctx, deliveryTimeout)", "WithCancel(ctx)",
+	},
+	{
+		"gone-message-repeats", "a message that has left the row is delivered without a pause", "TestMessage_GoneFromRowIsDropped",
+		"delivery.go", "\tq.dropUnamended(amendments)\n", "",
+	},
+	{
+		"client-sends-message", "a client can send a message", "TestPost_AdmitsOnlyMembers",
+		"post.go", `secret == "" || !p.isSender(req.Context(), hashOf(secret))`, `secret == ""`,
+	},
+	{
+		"label-is-secret", "a reader of the labels can send a message", "TestPost_AdmitsOnlyMembers",
+		"post.go", "return hex.EncodeToString(sum[:16])", "return secret + hex.EncodeToString(sum[:0])",
+	},
+	{
+		"new-sender-refused", "a receiver refuses a member that is newer than its list", "TestPost_AdmitsOnlyMembers",
+		"post.go", "if !list.began.Before(arrived) {", "if !list.began.Before(arrived) || !list.began.IsZero() {",
+	},
+	{
+		"strangers-list-members", "each forged delivery causes a call to the leader", "TestPost_LimitsListings",
+		"post.go", "\ttime.Sleep(time.Until(previous.began.Add(listInterval)))\n", "",
+	},
+	{
+		"failed-list-forgets", "a receiver forgets its senders while the cluster has no leader", "TestPost_LimitsListings",
+		"post.go", "values = previous.values", "values = nil",
+	},
+	{
+		"body-names-sender", "a delivery's body can name kinds that its certificate lacks", "TestPost_IgnoresIdentitiesInBody",
+		"post.go", "\td.From, d.To = SenderOf(req).String(), ReceiverOf(req).String()\n", "",
+	},
+	{
+		"any-response-is-ack", "an older member's service can acknowledge a message", "TestPost_NeedsAckHeader",
+		"post.go", `resp.Header.Get(headerAck) == ""`, "false",
+	},
+	{
+		"ack-despite-failed-write", "a receiver acknowledges messages that it has not stored", "TestPost_FailedWriteAppliesNothing",
+		"post.go", "Ack{Failure: err.Error(),", "Ack{Applied: ack.Applied, Failure: err.Error(),",
+	},
+	{
+		"delivery-escapes-html", "escapes make a delivery too large to arrive", "TestPost_DeliversFullHeader",
+		"post.go", "SetEscapeHTML(false)", "SetEscapeHTML(true)",
+	},
+}
+
+var agentJobRules = []jobRule{
+	{
+		"agent-admits-any-delivery", "an agent takes a client's message", "TestMessages_ClientsCannotSend",
+		"jobs_post.go", "!f.post.Admit(w, req)", "false",
+	},
+	{
+		"sender-kind-unchecked", "a member poses as a kind that its certificate lacks", "TestMessages_NeedCertificateForBothKindsAndPortForPeers",
+		"jobs_post.go", " || !f.trust.Admit(w, req, jobs.SenderOf(req).Kind)", "",
+	},
+	{
+		"stop-aborts-jobs", "a graceful stop does not wait for running jobs", "TestJobs_StopServesKeysWhileJobsFinish",
+		"stop.go", "\tr.finishJobs()\n", "",
+	},
+	{
+		"closed-link-is-outage", "a job that kills its worker runs every 4 s", "TestJobs_ClosedLinkBacksOff",
+		"link/jobs.go", "case errors.Is(err, ErrClosed):", "case false:",
+	},
+}

@@ -1,0 +1,207 @@
+package state
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/testing/longtest"
+	"github.com/berth/berth/internal/testing/testseed"
+)
+
+// accountServices has the command of each service with accounts that runs behind an agent.
+var accountServices = map[string]proctest.Service{
+	"express": func(port string) []string { return []string{"node", testDir + "/services/accounts.js", port} },
+	"fastapi": func(port string) []string {
+		return []string{frameworks + "/python", "-m", "uvicorn", "accounts_fastapi:app", "--port", port, "--log-level", "warning"}
+	},
+	"flask": func(port string) []string {
+		return []string{python, "-m", "gunicorn", "--preload", "--threads", "16", "--bind", "127.0.0.1:" + port, "accounts_flask:app"}
+	},
+}
+
+// bank is a shop whose three instances have the same accounts, in Node.js, Python and Go.
+type bank struct {
+	*shop
+	ledger jobsLedger
+}
+
+// Whatever fails, no job or message is lost, applied twice, applied although canceled, or out of order.
+// The short form takes one of Python's classes, and one victim for each fault.
+func TestJobs_Ledger(t *testing.T) {
+	t.Parallel()
+	seed := int(testseed.Get(t) % 6)
+	classes := []string{"fastapi", "flask"}
+	if !longtest.Full() {
+		classes = classes[seed%2:][:1]
+	}
+	program := buildAccounts(t)
+	for _, class := range classes {
+		t.Run(class, func(t *testing.T) {
+			b := startBank(t, class, program)
+			stopCustomers := b.startCustomers()
+			defer stopCustomers()
+			for round := range longtest.Rounds(3, 1) {
+				b.injectFaults(seed + round)
+			}
+			b.awaitEachLanguage()
+			stopCustomers()
+			b.check()
+		})
+	}
+}
+
+// buildAccounts returns the path of the service in Go. It stays in the cache, so that a later test links nothing.
+func buildAccounts(t *testing.T) string {
+	path := proctest.RepoPath(".ci/cache/accounts")
+	build := exec.Command("go", "-C", testDir, "build", "-buildvcs=false", "-ldflags=-w", "-o", path, "./services/accounts")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
+	}
+	return path
+}
+
+func startBank(t *testing.T, class, program string) *bank {
+	b := &bank{shop: newShop(t, "express", 3)}
+	for _, name := range []string{"express", class} {
+		flags := []string{"--route=account=/accounts/{key}", "--leave-rate=1000", "--idle-timeout=2s", "--peer-listen=" + b.Address()}
+		b.agents = append(b.agents, b.NewAgent(name, accountServices[name], slices.Concat(flags, b.tls)...))
+	}
+
+	inGo := &proctest.Agent{Daemon: proctest.Daemon{Admin: b.Address()}, Listen: b.Address()}
+	inGo.Process = b.Command("go", program, inGo.Listen, b.Address(), inGo.Admin)
+	inGo.Cmd.Env = append(inGo.Cmd.Env, "BERTH_SERVER="+strings.Join(b.Servers, ","),
+		"BERTH_TLS_CERT="+b.TLS.Cert, "BERTH_TLS_KEY="+b.TLS.Key, "BERTH_TLS_CA="+b.TLS.CA)
+	b.agents = append(b.agents, inGo)
+
+	for _, a := range b.agents {
+		a.Cmd.Env = append(a.Cmd.Env, "DATABASE_URL=postgres://test@"+b.proxy.address.String()+"/postgres?sslmode=disable")
+		original.withLibrary(a.Process).Start()
+	}
+	for _, a := range b.agents {
+		a.AwaitReady()
+	}
+	return b
+}
+
+// startCustomers makes about 20 orders a second, or 60 in the long form. Each customer waits for its
+// response, so a slow machine gets fewer.
+func (b *bank) startCustomers() (stop func()) {
+	var addresses []string
+	for _, a := range b.agents {
+		addresses = append(addresses, a.Listen)
+	}
+	var isStopped atomic.Bool
+	var customers sync.WaitGroup
+	for range longtest.Rounds(36, 12) {
+		customers.Go(func() {
+			for !isStopped.Load() {
+				time.Sleep(rand.N(time.Second))
+				b.ledger.order(addresses)
+			}
+		})
+	}
+	return func() {
+		isStopped.Store(true)
+		customers.Wait()
+	}
+}
+
+func (b *bank) injectFaults(round int) {
+	inject := func(name string, fault func()) {
+		b.awaitOrders()
+		begin := time.Now()
+		fault()
+		b.T.Logf("%s: from %s for %v", name, begin.Format(time.TimeOnly), time.Since(begin).Round(time.Millisecond))
+	}
+	inject("rollback", func() { b.release("ROLLED_BACK=1") })
+	inject("rollout", func() { b.release("ROLLED_BACK=") })
+	inject("kill", func() { b.killAgent(round) })
+	inject("freeze", func() { b.freezeInstance(round) })
+	inject("killed leader", func() { b.killLeader(round) })
+	inject("restart of the database", func() { b.restartDatabase(round) })
+}
+
+// release rolls out a setting. A release that is rolled back has no job and no message.
+func (b *bank) release(setting string) {
+	for _, a := range b.agents {
+		a.Cmd.Env = append(a.Cmd.Env, setting)
+	}
+	b.rollOut(0)
+}
+
+func (b *bank) awaitOrders() {
+	want := b.ledger.countAcknowledged() + 20
+	proctest.Await(b.T, "the services acknowledge no orders", func() bool { return b.ledger.countAcknowledged() >= want })
+}
+
+// awaitEachLanguage makes sure that the ledger is not right for lack of work.
+func (b *bank) awaitEachLanguage() {
+	b.awaitOrders()
+	b.Await("results in each language, and a canceled job", func() error {
+		logs, _, err := b.readAccounts()
+		if got := tallyOf(nil, logs); err == nil && (len(got.results) < 3 || got.canceled == 0) {
+			err = fmt.Errorf("got the results %v, and %d canceled jobs", got.results, got.canceled)
+		}
+		return err
+	})
+}
+
+// readAccounts reads the table directly, which wakes no key. pending has the headers with an entry.
+func (b *bank) readAccounts() (logs accountLogs, pending []string, err error) {
+	rows, err := b.database.Query("SELECT identity, value FROM berth_state WHERE identity LIKE 'account/%' AND value IS NOT NULL")
+	if err != nil {
+		return nil, nil, err
+	}
+	defer rows.Close()
+	logs = accountLogs{}
+	for rows.Next() {
+		var identity, column string
+		if err := rows.Scan(&identity, &column); err != nil {
+			return nil, nil, err
+		}
+		header, rest, err := parseColumn(column)
+		var value struct{ Log []string }
+		if err == nil && rest != "" {
+			err = json.Unmarshal([]byte(rest), &value)
+		}
+		if err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", identity, err)
+		}
+		logs[strings.TrimPrefix(identity, "account/")] = value.Log
+		if len(header.Entries) > 0 {
+			pending = append(pending, fmt.Sprintf("%s has %s", identity, toJSON(header)))
+		}
+	}
+	return logs, pending, rows.Err()
+}
+
+// check waits for the end of all work, without a request, and then checks the ledger.
+func (b *bank) check() {
+	var logs accountLogs
+	var pending []string
+	var err error
+	proctest.Eventually(func() bool {
+		time.Sleep(200 * time.Millisecond) // the table is large for a poll
+		logs, pending, err = b.readAccounts()
+		return err == nil && len(pending) == 0
+	})
+	b.Must(err)
+	if len(pending) > 0 {
+		b.T.Errorf("%d accounts still have work: %s", len(pending), pending[0])
+	}
+
+	got := tallyOf(b.ledger.responses, logs)
+	for what, ids := range got.violations {
+		b.T.Errorf("got %d %s, want 0: %.20q", len(ids), what, ids)
+	}
+	b.T.Logf("%d jobs, of which %d canceled; results %v; %d messages", got.jobs, got.canceled, got.results, got.messages)
+}

@@ -1,0 +1,167 @@
+package state
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/berth/berth/lookupclient/jobs"
+)
+
+// jobOptionTraps check jobs across releases, with the other options and calls, and in unit tests.
+var jobOptionTraps = []trap{
+	{"jobs-hello", all, withJobs(helloWithJobs)},
+	{"jobs-refused-row", all, refusesHeader("")},
+	{"jobs-refused-row-deadline", all, refusesHeader("deadline")},
+	{"jobs-empty", all, keepsUnknownEntries("jobs-empty")},
+	{"jobs-only-messages", all, keepsUnknownEntries("jobs-only-messages")},
+	{"jobs-no-function", all, refusesToOpen("jobs-no-function", isMisuse+".*(function|callable)")},
+	{"jobs-json-column", onPostgres, jobsInJSONColumn},
+	{"jobs-step", all, withLink("jobs-and-step", stepSchedules)},
+	{"jobs-step-failed-alarm", all, withLink("jobs-and-step", stepWithoutAlarm)},
+	{"jobs-list", all, withJobs(listsJobs)},
+	{"jobs-sweep", all, withJobs(sweepsJobs)},
+	{"jobs-visit", all, withJobs(visitsJobs)},
+	{"jobs-in-memory", pg | psycopg2 | asyncpg, jobsInMemory},
+}
+
+func helloWithJobs(d *timed) {
+	got := d.link().hello
+	if !got.HasJobs || got.HasDeadline || !slices.Equal(slices.Sorted(slices.Values(got.Jobs)), []string{"do", "work"}) {
+		d.t.Fatalf("got the hello %+v, want the jobs do and work", got)
+	}
+}
+
+// A release without the options would erase the jobs, or end their alarm.
+func refusesHeader(variant string) func(*session) {
+	return withLink(variant, func(d *timed) {
+		column := columnWith(`{"items":["a"],"at":null}`, storedJob("0-a", "work", past))
+		d.insertKey("1", column)
+		d.get().wantNotStored("StateError: .*jobs")
+		d.add("lost").wantNotStored("StateError: ")
+		d.do("delete").wantNotStored("StateError: ")
+		d.fire().wantError(".")
+		d.wantColumn(column)
+		if d.link().HasJobs {
+			d.t.Fatal("the hello has hasJobs")
+		}
+	})
+}
+
+// The release for a rollback serves the keys, and their jobs and messages wait with their alarms.
+func keepsUnknownEntries(variant string) func(*session) {
+	return withLink(variant, func(d *timed) {
+		entries := []jobs.Entry{
+			{Token: "0-a", Name: "work", ID: "a", At: past * 1000, Args: toJSON([]any{1 << 40, "é", nil}), Tries: 2, Error: "failed"},
+			{Token: "0-b", Name: "do", At: soon * 1000, To: "wallet/1", Stamp: 5, Sent: true},
+		}
+		d.insertKey("1", columnWith("", entries...))
+		d.add("a").wantItems("a")
+		d.fire().wantNext(past)
+		d.run("0-a").wantError(".")
+		d.wantEqual("the entries", d.header().Entries, entries)
+		d.wantKnown()
+		if got := d.link().hello; !got.HasJobs || len(got.Jobs) != 0 {
+			d.t.Fatalf("got the hello %+v, want hasJobs without names", got)
+		}
+	})
+}
+
+// The first job would otherwise fail, long after the release.
+func jobsInJSONColumn(s *session) {
+	s.exec("ALTER TABLE {table} ALTER value TYPE jsonb USING value::jsonb")
+	s.newTimed().open("jobs", nil).wantError("TypeError: .*change its type to TEXT")
+}
+
+// A step reaches idle keys, and runs once. The header precedes the number of steps.
+func stepSchedules(d *timed) {
+	d.insertKey("1", columnWith(`{"items":["a"]}`, storedJob("0-a", "work", soon)))
+	d.get().wantItems("a", "step")
+	h, rest := d.splitRow()
+	if len(h.Entries) != 2 || h.Entries[1].ID != "of-step" || !strings.HasPrefix(rest, "v1:") {
+		d.t.Fatalf("got the entries %+v and the value %q, want the step's job and v1", h.Entries, rest)
+	}
+	d.wantEqual("the alarm", d.agent.alarm(), h.Entries[1].At)
+	d.awaitReports()
+	d.wantKnown()
+	d.under(2).get().wantItems("a", "step")
+	d.wantEqual("the entries", d.header().Entries, h.Entries)
+}
+
+func stepWithoutAlarm(d *timed) {
+	d.insertKey("1", `{"items":["a"]}`)
+	d.agent.replyTo("alarm", noLeader)
+	d.get().wantNotStored(cannotSetAlarm)
+	d.wantStored("a")
+	d.agent.replyTo("alarm", nil)
+	d.get().wantItems("a", "step")
+}
+
+// A key with only jobs is listed. A message that has arrived is not, and neither is a deleted receiver.
+func listsJobs(d *timed) {
+	d.insertKey("failing", columnWith(`{"items":["a"]}`,
+		jobs.Entry{Token: "0-a", Name: "work", ID: "a", At: soon * 1000, Tries: 11, Error: "declined"},
+		jobs.Entry{Token: "0-b", Name: "do", At: past * 1000, To: "wallet/1", Stamp: 5, Sent: true},
+		jobs.Entry{Token: "0-c", Name: "do", At: past * 1000, To: "wallet/2", Stamp: 5}))
+	d.insertKey("gone", "j{\"jobs\":[],\"receipts\":[],\"floor\":5}\n")
+	d.insertKey("only-job", columnWith("", storedJob("0-a", "work", later)))
+	d.insertKey("plain", `{"items":["b"]}`)
+	d.do("listJobs").wantValue([][]any{
+		append(entry("failing", "a"), [][]any{{"work", "a", nil, soon, 11, "declined"}, {"do", nil, "wallet/2", past, 0, nil}}),
+		append(entry("only-job"), [][]any{{"work", nil, nil, later, 0, nil}}),
+		append(entry("plain", "b"), []any{}),
+	})
+	d.wantCount("claimed rows", 0, "SELECT count(*) FROM {table} WHERE epoch > 0")
+	d.wantSets(0)
+}
+
+func sweepsJobs(d *timed) {
+	d.insertKey("job", columnWith("", storedJob("0-a", "work", soon)))
+	d.insertKey("message", columnWith(`{"items":[]}`, jobs.Entry{Token: "0-a", Name: "do", At: past * 1000, To: "wallet/1", Stamp: 5}))
+	d.insertKey("plain", `{"items":[]}`)
+	d.insertKey("receiver", "j{\"jobs\":[],\"receipts\":[\"0-a\"],\"floor\":5}\n{\"items\":[]}")
+	d.do("sweep").wantValue(2)
+	if got := d.agent.callsOf("sweep"); len(got) != 1 || !slices.Equal(got[0].Keys, []string{"job", "message"}) {
+		d.t.Fatalf("got the calls %+v, want one with the keys job and message", got)
+	}
+}
+
+// Only the reply to an alarm may assume that the alarm is set.
+func visitsJobs(d *timed) {
+	d.insertKey("1", columnWith("", storedJob("0-a", "work", later), storedJob("0-b", "work", soon)))
+	if got := d.request(frame{Op: "visit"}).reply(); got.JobsAt != soon*1000 || got.At != 0 {
+		d.t.Fatalf("got the reply %+v, want only jobsAt, at %d", got, soon*1000)
+	}
+	d.wantAlarm(soon)
+	d.wantKnown()
+}
+
+// A unit test needs no agent, and its clock may be years off. One call also runs what its jobs and
+// messages add.
+func jobsInMemory(s *session) {
+	const start = 1_000_000_000
+	own := s.inOwnProcess()
+	own.start("setClock", start).wantSuccess()
+	shop, wallet := own.newTimed(), own.newTimed()
+	shop.open("jobs-in-memory", nil).wantSuccess()
+	wallet.open("jobs-in-memory", nil).wantSuccess()
+	scheduleScript := func(at int, script ...step) step {
+		return step{"schedule", "do", options{"id": "a", "at": at, "args": script}}
+	}
+
+	debit := sendScript(wallet.kind, "1", appendItem("debit"), sendScript(shop.kind, "1", appendItem("paid")))
+	shop.change(scheduleScript(start+60, appendItem("order"), debit, step{"send", wallet.kind, "1", "sign", nil})).wantSuccess()
+	shop.start("setClock", start+59).wantSuccess()
+	shop.do("runJobs").wantSuccess()
+	shop.get().wantItems()
+	shop.start("setClock", start+60).wantSuccess()
+	for range 2 {
+		shop.do("runJobs").wantSuccess()
+		shop.get().wantItems("order", "paid")
+		wallet.get().wantItems("debit", shop.kind, "1")
+	}
+
+	shop.change(scheduleScript(start, throwError)).wantSuccess()
+	shop.do("runJobs").wantError(soldOut)
+	shop.change(cancelJob("a"), sendScript(wallet.kind, "1", throwError)).wantSuccess()
+	shop.do("runJobs").wantError(soldOut)
+}

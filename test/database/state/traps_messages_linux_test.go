@@ -1,0 +1,188 @@
+package state
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/berth/berth/lookupclient/jobs"
+)
+
+// messageTraps check both ends of a message.
+var messageTraps = []trap{
+	{"message-send", all, withJobs(sendsMessage)},
+	{"message-sender-deleted", all, withJobs(senderDeleted)},
+	{"message-receive", all, withJobs(receivesMessages)},
+	{"message-twice", all, withJobs(deliveredTwice)},
+	{"message-reply", all, withJobs(repliesToMessage)},
+	{"message-reply-without-alarm", all, withJobs(replyWithoutAlarm)},
+	{"message-write-lands", all, withJobs(failedReceipt(true))},
+	{"message-write-late", all, withJobs(failedReceipt(false))},
+	{"message-forget", all, withJobs(forgetsReceipts)},
+	{"message-receiver-deleted", all, withJobs(receiverDeleted)},
+	{"message-below-floor", all, withJobs(belowFloor)},
+	{"message-handler-error", all, withJobs(receiverThrows(throwError, "sold out"))},
+	{"message-handler-state-error", all, withJobs(receiverThrows(throwStateError, "another key has moved"))},
+	{"message-unknown-name", all, withJobs(unknownMessage)},
+	{"message-receipts-max", all, withJobs(tooManyReceipts)},
+}
+
+func (s *session) wantReceipts(floor int64, receipts ...string) {
+	s.t.Helper()
+	if got := s.header(); got.Floor != floor || fmt.Sprint(got.Receipts) != fmt.Sprint(receipts) {
+		s.t.Fatalf("got the floor %d and the receipts %q, want %d and %q", got.Floor, got.Receipts, floor, receipts)
+	}
+}
+
+func sendsMessage(d *timed) {
+	before := time.Now().UnixMilli()
+	d.under(7).change(appendItem("a"), step{"send", "wallet", "a/é%41", "debit", 5}).wantItems("a")
+	after := time.Now().UnixMilli() + 1 // a library rounds up
+	got := d.onlyEntry()
+	if !tokenOfEpoch7.MatchString(got.Token) || min(got.At, got.Stamp) < before || max(got.At, got.Stamp) > after {
+		d.t.Fatalf("got the entry %+v, want a token of its epoch, and times from %d to %d", got, before, after)
+	}
+	d.wantEqual("the message", got, jobs.Entry{Token: got.Token, Name: "debit", At: got.At, Args: toJSON(5), To: "wallet/a/é%41", Stamp: got.Stamp})
+	d.wantEqual("the alarm", d.agent.alarm(), got.At)
+	d.wantWrites(1)
+}
+
+// A message that is committed must arrive.
+func senderDeleted(d *timed) {
+	d.change(appendItem("a"), scheduleID("a"), sendScript("wallet", "1")).wantSuccess()
+	d.do("delete").wantSuccess()
+	d.change(sendScript("wallet", "2"), deleteKey, sendScript("wallet", "3")).wantItems()
+	h, rest := d.splitRow()
+	var receivers []string
+	for _, e := range h.Entries {
+		receivers = append(receivers, e.To)
+	}
+	d.wantEqual("the receivers", receivers, []string{"wallet/1", "wallet/2", "wallet/3"})
+	d.wantEqual("the value", rest, "")
+}
+
+// A delivery is one write, which needs no alarm.
+func receivesMessages(d *timed) {
+	signature := jobs.Entry{Token: "c", Name: "sign", At: 5, Stamp: 5}
+	d.deliver(adding("a", 7), adding("b", 6), signature).wantApplied(3)
+	d.wantRow(nil, "a", "b", "shop", "a/é")
+	d.wantReceipts(0, "a", "b", "c")
+	d.wantWrites(1)
+	d.wantSets(0)
+}
+
+// The ack was lost. A receipt counts even below the floor, and for the next owner.
+func deliveredTwice(d *timed) {
+	d.deliver(adding("a", 5)).wantApplied(1)
+	d.forget(adding("other", 6))
+	d.under(2).deliver(adding("a", 5), adding("b", 7)).wantApplied(2)
+	d.wantRow(nil, "a", "b")
+}
+
+func repliesToMessage(d *timed) {
+	d.deliver(message("a", 5, sendScript("shop", "1"), schedule(options{"at": past}))).wantApplied(1)
+	d.wantEqual("the number of entries", len(d.header().Entries), 2)
+	d.wantKnown()
+	d.wantAlarm(past)
+}
+
+// wantNoneApplied accepts both ways to report an outage.
+func (r agentCall) wantNoneApplied() {
+	r.t.Helper()
+	reply := r.reply()
+	hasFailedAck := reply.Ack != nil && reply.Ack.Applied == 0 && reply.Ack.Failure != "" && !reply.Ack.IsHandlerError
+	hasError := reply.Error != "" && !reply.IsHandlerError
+	if !hasFailedAck && !hasError {
+		r.t.Fatalf("got the reply %s, want an outage", toJSON(reply))
+	}
+}
+
+// The later message must not overtake.
+func replyWithoutAlarm(d *timed) {
+	messages := []jobs.Entry{message("a", 5, appendItem("a"), sendScript("shop", "1")), adding("b", 6)}
+	d.agent.replyTo("alarm", noLeader)
+	d.deliver(messages...).wantNoneApplied()
+	d.get().wantItems()
+	d.agent.replyTo("alarm", nil)
+	d.deliver(messages...).wantApplied(2)
+	d.get().wantItems("a", "b")
+}
+
+func failedReceipt(landsFirst bool) func(*timed) {
+	return func(d *timed) {
+		write := d.holdWrite("once")
+		failed := d.deliver(adding("once", 5))
+		write.await()
+		d.cut()
+		failed.wantNoneApplied()
+		if landsFirst {
+			write.deliverLate()
+		}
+		d.deliver(adding("once", 5), adding("b", 6)).wantApplied(2)
+		if !landsFirst {
+			write.deliverLate()
+		}
+		d.wantRow(nil, "once", "b")
+	}
+}
+
+// The floor never falls.
+func forgetsReceipts(d *timed) {
+	d.deliver(adding("a", 5), adding("b", 9), adding("c", 7)).wantApplied(3)
+	d.forget(adding("b", 9), adding("a", 5))
+	d.wantReceipts(9, "c")
+	d.forget(adding("c", 7))
+	d.wantReceipts(9)
+	d.wantRow(nil, "a", "b", "c")
+}
+
+// A frozen sender's copies arrive before and after the receipt is forgotten.
+func receiverDeleted(d *timed) {
+	d.deliver(adding("a", 5)).wantApplied(1)
+	d.do("delete").wantSuccess()
+	d.deliver(adding("a", 5)).wantApplied(1)
+	d.forget(adding("a", 5))
+	d.change(deleteKey).wantItems()
+	d.under(2).deliver(adding("a", 5)).wantAck(jobs.Ack{Floor: 5})
+	d.wantRow(nil)
+}
+
+// A message below the floor holds up the later ones, until it has a new stamp.
+func belowFloor(d *timed) {
+	d.forget(adding("other", 100))
+	d.deliver(adding("a", 101), adding("b", 5), adding("c", 200)).wantAck(jobs.Ack{Applied: 1, Floor: 100})
+	d.deliver(adding("b", 102), adding("c", 200)).wantApplied(2)
+	d.deliver(adding("b", 5)).wantApplied(1)
+	d.wantRow(nil, "a", "b", "c")
+}
+
+// The earlier messages are stored, the failed one leaves nothing, and the later ones wait.
+func receiverThrows(how step, failure string) func(*timed) {
+	return func(d *timed) {
+		failing := message("b", 6, appendItem("lost"), scheduleID("lost"), how)
+		d.deliver(adding("a", 5), failing, adding("c", 7)).wantStopAt(1, failure, true)
+		d.wantRow(nil, "a")
+		d.wantReceipts(0, "a")
+	}
+}
+
+// During a rollout, the receiver soon has the name. So this gets the short backoff.
+func unknownMessage(d *timed) {
+	for _, name := range []string{"newer", "toString"} {
+		unknown := jobs.Entry{Token: "b", Name: name, At: 6, Stamp: 6}
+		d.deliver(adding("a", 5), unknown, adding("c", 7)).wantStopAt(1, name, false)
+	}
+	d.wantRow(nil, "a")
+	d.wantReceipts(0, "a")
+}
+
+func tooManyReceipts(d *timed) {
+	full := jobs.Header{Entries: []jobs.Entry{}}
+	for i := range jobs.ReceiptsMax - 1 {
+		full.Receipts = append(full.Receipts, fmt.Sprint(i))
+	}
+	d.insertKey("1", fmt.Sprintf("j%s\n", toJSON(full)))
+	d.deliver(adding("a", 5), adding("b", 6)).wantStopAt(1, "receipts", false)
+	d.forget(adding("a", 5))
+	d.deliver(adding("b", 6)).wantApplied(1)
+	d.wantRow(nil, "a", "b")
+}
