@@ -12,6 +12,7 @@ import (
 var sources = []string{
 	"test/samples/code_test.go",
 	"test/samples/election_test.go",
+	"test/samples/jobs_test.go",
 	"test/differential/sample_test.go",
 	"lookupclient/example_test.go",
 	"examples/cart/*.go",
