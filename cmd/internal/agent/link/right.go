@@ -109,8 +109,11 @@ type Wanted struct {
 
 func (w Wanted) matches(l *Link) bool {
 	hasTable := w.Table == "" || (l.Table == w.Table && (l.tableID == "" || l.tableID == w.TableID))
-	hasOptions := (l.HasDeadline || !w.HasDeadline) && (l.HasJobs || !w.HasJobs) && (l.takesAlarms() || !w.TakesAlarms)
-	return hasTable && hasOptions && !l.isRecalled && l.ctx.Err() == nil
+	lacksDeadline := w.HasDeadline && !l.HasDeadline
+	lacksJobs := w.HasJobs && !l.HasJobs
+	lacksAlarms := w.TakesAlarms && !l.takesAlarms()
+	isOpen := !l.isRecalled && l.ctx.Err() == nil
+	return isOpen && hasTable && !lacksDeadline && !lacksJobs && !lacksAlarms
 }
 
 // ErrNoState indicates that the service has no State that matches a [Wanted].

@@ -72,7 +72,9 @@ func (c *Call) batchable() bool {
 		// A lookup that found no lease tries again on its own, which also counts that miss.
 		return isPlainLookup(r) && (c.lookedUp || r.Level == apiv1.Level_LEADER)
 	case *apiv1.PlaceRequest:
-		retry, plain = r.Retry, !r.Keep && r.On == 0 && r.CreatedEpoch == 0 && (c.lookedUp || !apimsg.LooksUpFirst(r))
+		hasOptions := r.Keep || r.On != 0 || r.CreatedEpoch != 0
+		needsLookup := !c.lookedUp && apimsg.LooksUpFirst(r)
+		retry, plain = r.Retry, !hasOptions && !needsLookup
 	case *apiv1.RemoveRequest:
 		retry, plain = r.Retry, r.Epoch == 0
 	case *apiv1.AcquireLockRequest:
