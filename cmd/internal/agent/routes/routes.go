@@ -162,12 +162,15 @@ func New(c Config) (*Table, error) {
 	return t, errors.Join(errs...)
 }
 
-// HasCookieKeys reports whether any route takes the keys of a kind from a cookie.
-func (t *Table) HasCookieKeys(kind string) bool {
-	return slices.ContainsFunc(t.routes, func(r *route) bool {
-		_, isCookie := r.source.(cookieSource)
-		return isCookie && r.kind == kind
-	})
+// CookieKinds returns the kind of each route that takes its key from a cookie.
+func (t *Table) CookieKinds() []string {
+	var kinds []string
+	for _, r := range t.routes {
+		if _, isCookie := r.source.(cookieSource); isCookie {
+			kinds = append(kinds, r.kind)
+		}
+	}
+	return kinds
 }
 
 func (t *Table) addRoute(text string) error {

@@ -258,12 +258,12 @@ func TestMatch_OnlyTheKeyIsJudged(t *testing.T) {
 	checkMatches(t, c, cases)
 }
 
-func TestTable_HasCookieKeys(t *testing.T) {
+func TestTable_CookieKinds(t *testing.T) {
 	table, err := New(Config{Routes: []string{"cart=/carts/{key}", "user=/users/{key}", "user=/me Cookie:sid={key?}"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if cart, user := table.HasCookieKeys("cart"), table.HasCookieKeys("user"); cart || !user {
-		t.Errorf("got %t for cart and %t for user, want false and true", cart, user)
+	if got := table.CookieKinds(); len(got) != 1 || got[0] != "user" {
+		t.Errorf("got %q, want only user", got)
 	}
 }
