@@ -16,7 +16,8 @@ const droppedMax = 20
 // droppedFields returns the sorted names of the fields, at any depth, that have data in the JSON
 // stored, and that a write of the decoded value would erase. It compares two encodings, so that it also
 // covers types that decode themselves. Those may remove data on purpose, such as an expired entry of a map.
-// So data counts only if the type has no place for it.
+// So data counts only if the type has no place for it. The places of a type that encodes itself are
+// unknown: it may have written a name that is none of its fields, such as a computed one.
 func droppedFields(stored string, decoded any) []string {
 	rewritten, err := json.Marshal(decoded)
 	if err != nil || string(rewritten) == stored {
@@ -36,6 +37,9 @@ func droppedFields(stored string, decoded any) []string {
 func collectDropped(before, after any, t reflect.Type, dropped map[string]bool) {
 	for t != nil && t.Kind() == reflect.Pointer {
 		t = t.Elem()
+	}
+	if t == nil || t.Kind() == reflect.Interface {
+		return
 	}
 	switch before := before.(type) {
 	case []any:
@@ -57,16 +61,20 @@ func collectDropped(before, after any, t reflect.Type, dropped map[string]bool) 
 			place := placeFor(name, t)
 			if isKept {
 				collectDropped(value, kept, place, dropped)
-			} else if place == nil && !isEmpty(value) {
+			} else if place == nil && !isEmpty(value) && !encodesItself(t) {
 				dropped[name] = true
 			}
 		}
 	}
 }
 
+func encodesItself(t reflect.Type) bool {
+	return reflect.PointerTo(t).Implements(reflect.TypeFor[json.Marshaler]())
+}
+
 // elementType returns the type of the elements of a list, or nil.
 func elementType(t reflect.Type) reflect.Type {
-	if t != nil && (t.Kind() == reflect.Slice || t.Kind() == reflect.Array) {
+	if t.Kind() == reflect.Slice || t.Kind() == reflect.Array {
 		return t.Elem()
 	}
 	return nil
@@ -75,7 +83,6 @@ func elementType(t reflect.Type) reflect.Type {
 // placeFor returns the type into which a map or struct decodes a name of a JSON object, or nil.
 func placeFor(name string, t reflect.Type) reflect.Type {
 	switch {
-	case t == nil:
 	case t.Kind() == reflect.Map:
 		return t.Elem()
 	case t.Kind() == reflect.Struct:

@@ -14,6 +14,16 @@ func (s *sessions) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, (*map[string]int)(s))
 }
 
+// offer has a computed field, which it has stopped writing.
+type offer struct{ Seat struct{ User string } }
+
+func (o offer) MarshalJSON() ([]byte, error) { return json.Marshal(map[string]any{"Seat": o.Seat}) }
+
+// holds is a map in JSON, whose entries have all expired.
+type holds struct{}
+
+func (*holds) MarshalJSON() ([]byte, error) { return []byte(`{"row":{}}`), nil }
+
 func TestDroppedFields(t *testing.T) {
 	type seat struct{ User string }
 	type show struct {
@@ -22,12 +32,17 @@ func TestDroppedFields(t *testing.T) {
 		Rows  []seat
 		Extra json.RawMessage
 		Users sessions
+		Offer offer
+		Holds *holds
 		Cache int `json:"-"`
 		seat  `json:"best"`
 	}
 	for stored, want := range map[string]string{
 		`{"Opens":"0001-01-01T00:00:00Z"}`:     "",
 		`{"Users":{"ann":1,"expired":2}}`:      "",
+		`{"Offer":{"Active":true}}`:            "",
+		`{"Offer":{"Seat":{"Row":1}}}`:         "Row",
+		`{"Holds":{"a":1,"row":{"b":1}}}`:      "",
 		`{"Voters":{"ann":{}}}`:                "Voters",
 		`{"Cache":1,"User":"ann"}`:             "Cache User",
 		`{"Sold":1}`:                           "",
