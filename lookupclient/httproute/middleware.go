@@ -23,6 +23,9 @@ const (
 	passesTwice
 )
 
+// writtenBare is the value of headerWritten if no middleware of the owner has wrapped the writer.
+const writtenBare = "bare"
+
 // addedLengthMax is the longest body to which a server of net/http adds a Content-Length by itself.
 const addedLengthMax = 4096
 
@@ -71,6 +74,9 @@ func (f *forwarding) beginPassage(resp *http.Response) error {
 	outermost := f.w
 	switch f.passage {
 	case passesAround:
+		if resp.Header.Get(headerWritten) == writtenBare {
+			break // the owner's port lacks the middleware, so the response must pass this one
+		}
 		b := boundaryOf(f.in)
 		f.relay = b.beginRelay(f.w, f.in)
 		if f.relay == nil {

@@ -22,6 +22,9 @@ import (
 // middleware gets a copy for its logs, and what it makes of the copy is discarded. Headers that it has set
 // before the hop stay, unless the owner sends the same name. Vary has the fields of both.
 //
+// A separate port for members must have the same middleware, or none. With none, the response passes
+// the forwarder's.
+//
 // The middleware must pass on the request's context, or one that is derived from it.
 func Outermost(app http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
@@ -227,6 +230,12 @@ func (b http2Boundary) Push(target string, options *http.PushOptions) error {
 
 // outerWriter marks the types of a boundary, which changes no response.
 func (b *boundary) outerWriter() http.ResponseWriter { return b.server }
+
+// isBare reports whether no middleware is between w and [Outermost], or the server.
+func isBare(w http.ResponseWriter) bool {
+	_, isBoundary := w.(interface{ outerWriter() http.ResponseWriter })
+	return isBoundary || isServerWriter(w)
+}
 
 // isServerWriter reports whether no middleware is between w and the client.
 func isServerWriter(w http.ResponseWriter) bool {

@@ -28,7 +28,7 @@ const HopsMax = 16
 const attemptBytesMax = 64
 
 // Route is the routing header of a request. Its text is
-// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;wait=MS;hint;report;sig=MAC;attempt=ID;mark".
+// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;wait=MS;hint;report;bare;sig=MAC;attempt=ID;mark".
 // It is one header because each one adds measurably to a call over loopback.
 type Route struct {
 	Identity placement.Identity
@@ -45,6 +45,8 @@ type Route struct {
 	WantsHint bool
 	// WantsReport indicates that the sender wants to know what the handler has written.
 	WantsReport bool
+	// AsksIfBare indicates that the sender wants to know whether no middleware wraps the handler's writer.
+	AsksIfBare bool
 }
 
 const markParameter = ";mark"
@@ -59,6 +61,7 @@ type Outgoing struct {
 	Deadline    time.Time // when the sender stops waiting for an owner; may be zero
 	WantsHint   bool
 	WantsReport bool
+	AsksIfBare  bool
 	Key         *Key // signs the header, unless it is nil
 }
 
@@ -80,6 +83,9 @@ func (buf *Buffer) Encode(ctx context.Context, id placement.Identity, epoch plac
 	}
 	if o.WantsReport {
 		b = append(b, ";report"...)
+	}
+	if o.AsksIfBare {
+		b = append(b, ";bare"...)
 	}
 	if o.Key != nil {
 		b = o.Key.appendSignature(append(b, signatureParameter...), b)
@@ -120,6 +126,8 @@ func Parse(values []string) (r Route, err error) {
 			r.WantsHint = true
 		case name == "report":
 			r.WantsReport = true
+		case name == "bare":
+			r.AsksIfBare = true
 		case name == "mark":
 			r.Mark = true
 		case name == "attempt" && len(value) <= attemptBytesMax:
