@@ -34,7 +34,7 @@ export class Draft {
   /**
    * @param {Header} header before the change
    * @param {Owner} owner
-   * @param {ReadonlySet<string> | undefined} jobNames undefined without the options jobs and messages
+   * @param {ReadonlySet<string>} jobNames
    */
   constructor(header, owner, jobNames) {
     this.header = header;
@@ -60,7 +60,7 @@ export class Draft {
    * @param {any} options
    */
   schedule(name, options = {}) {
-    if (!this.#jobNames?.has(name)) {
+    if (!this.#jobNames.has(name)) {
       throw new TypeError(`the option jobs has no job ${inspect(name)}: pass { jobs: { async name(job) { ... } } } to State.open`);
     }
     // A Date has no fields, and so would mean "now".
@@ -85,9 +85,6 @@ export class Draft {
    * @param {unknown} args
    */
   send(kind, key, name, args) {
-    if (!this.#jobNames) {
-      throw new TypeError("send needs the option messages or jobs, which lets a row have both: pass { messages: {} } to State.open");
-    }
     checkReceiver(kind, key);
     checkName("the name of a message", name);
     const now = Date.now();

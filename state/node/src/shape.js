@@ -22,8 +22,6 @@ export class Shape {
   #steps;
   /** @type {Change<any> | undefined} a migrate that is no list */
   #addFields;
-  /** @type {[string, unknown][]} the top-level fields of the initial value */
-  #defaults;
   #changes;
 
   /**
@@ -36,9 +34,8 @@ export class Shape {
     this.#steps = typeof migrate === "function" ? [] : [...migrate];
     this.#addFields = typeof migrate === "function" ? migrate : undefined;
     const value = JSON.parse(initial);
-    this.#defaults = Array.isArray(value) ? [] : Object.entries(value);
-    /** The fields that each value has. */
-    this.fields = this.#defaults.map(([name]) => name);
+    /** @type {[string, unknown][]} the top-level fields of the initial value, which each value has */
+    this.fields = Array.isArray(value) ? [] : Object.entries(value);
     /** The number of steps. */
     this.schema = this.#steps.length;
     /** Whether a row may have a header. */
@@ -108,7 +105,7 @@ export class Shape {
    * @param {string} text
    */
   #withDefaults(value, text) {
-    const missing = this.#defaults.filter(([name]) => !Object.hasOwn(value, name));
+    const missing = this.fields.filter(([name]) => !Object.hasOwn(value, name));
     if (missing.length === 0 || Array.isArray(value)) return text;
     const added = JSON.stringify(Object.fromEntries(missing));
     if (Object.keys(value).length === 0) return added;

@@ -57,7 +57,7 @@ var nodeJobMutants = []mutant{
 	{"key-caught-schedule", pg, "draft.js", "const others = ", "const others = this.header = "},
 	{"key-used-late", pg, "change.js", "draft.close();", ""},
 	{"key-change-after-delete", pg, "change.js", "text !== draft.deletedText", "false"},
-	{"key-without-options", pg, "draft.js", "(!this.#jobNames)", "(false)"},
+	{"key-without-options", pg, "change.js", " || !this.#jobNames", ""},
 	{"key-args-size", pg, "draft.js", "argsBytes > ARGS_BYTES_MAX", "false"},
 	{"key-header-size", pg, "draft.js", "header.entriesBytes > ENTRIES_BYTES_MAX", "false"},
 

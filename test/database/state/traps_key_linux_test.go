@@ -122,7 +122,7 @@ func changeAfterDelete(d *timed) {
 func keyWithoutOptions(d *timed) {
 	d.add("a").wantItems("a")
 	d.wantRefused(isMisuse, scheduleID("a"), sendScript("wallet", "1"))
-	d.change(deleteKey).wantItems()
+	d.wantStored("a")
 }
 
 const quotes = len(`""`)
