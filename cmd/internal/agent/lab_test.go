@@ -264,6 +264,11 @@ func (a *labAgent) Workers(context.Context) []int {
 	return make([]int, a.workers.Load())
 }
 
+// workerPID is the process that accepts the connections of each service.
+const workerPID = 100
+
+func (a *labAgent) FindWorker(context.Context) int { return workerPID }
+
 func (a *labAgent) ExposedAddress(context.Context) string { return a.exposed }
 
 func (a *labAgent) Listen(address string) (net.Listener, error) {

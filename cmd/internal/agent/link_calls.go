@@ -16,19 +16,17 @@ import (
 // This file connects the links of berth-state to the run's member.
 
 const (
-	// deadlineTimeout is how long onDeadline may keep its key's turn.
-	deadlineTimeout = time.Minute
 	// alarmTimeout also covers the wait for a thread, or for a turn of the alarm hooks. Each call has
 	// its own, shorter timeout.
 	alarmTimeout = time.Hour
-	// repeatDelay precedes the call for a deadline that has already passed. The leader would take a time
-	// that is not later than the alarm's for a failure, and back off.
-	repeatDelay = 50 * time.Millisecond
+	// These limit the delay of the call for a deadline that has already passed. The leader would take a
+	// time that is not later than the alarm's for a failure, and back off.
+	repeatDelayMin, repeatDelayMax = 50 * time.Millisecond, 10 * time.Second
 	// crashTime is how long the agent may take to notice that the service has exited.
 	crashTime = 2 * time.Second
 )
 
-var errDeadlineTimeout = fmt.Errorf("onDeadline has not finished within %v, and was told to stop", deadlineTimeout)
+var errDeadlineTimeout = errors.New("onDeadline has not finished in time, and was canceled: raise --hook-timeout, or use a job")
 
 // startLinks lets the service's States call this run.
 func (r *run) startLinks(links *link.Server) {
@@ -36,7 +34,10 @@ func (r *run) startLinks(links *link.Server) {
 	r.tables = &tableCheck{announced: map[string]string{}, joined: make(chan struct{})}
 	r.jobs = newJobQueues(r)
 	r.front.links.Store(links)
-	links.Start(link.Config{Handle: r.handleLinkCall, CheckTable: r.checkTable, Probe: r.service.Probe, Warn: r.report.warn})
+	links.Start(link.Config{
+		Handle: r.handleLinkCall, CheckTable: r.checkTable, Warn: r.report.warn,
+		Probe: r.service.Probe, FindWorker: r.service.FindWorker,
+	})
 }
 
 // withLinks adds to a kind what its States need.
@@ -163,17 +164,27 @@ func (r *run) callDeadline(ctx context.Context, a *lookupclient.Activation) (tim
 	}
 	defer finish()
 
-	ctx, cancel := context.WithTimeoutCause(ctx, deadlineTimeout, errDeadlineTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, r.config.deadlineTimeout(), errDeadlineTimeout)
 	defer cancel()
 	reply, err := l.Call(ctx, link.Frame{Op: link.OpDeadline, Key: a.Identity.Key, Identity: identityHeader(a), Epoch: a.Epoch})
 	if err != nil {
 		return time.Time{}, err
 	}
-	if next := alarmTimeOf(reply); next.IsZero() || next.After(time.Now()) {
+	next := alarmTimeOf(reply)
+	if next.IsZero() || next.After(time.Now()) {
 		return next, nil
 	}
-	return time.Now().Add(repeatDelay), nil
+	return time.Now().Add(repeatDelay(r.keys.ObservePastDeadline(a, next))), nil
 }
+
+// repeatDelay grows with the time for which a key has kept the same past deadline. Its callback may be
+// handling several deadlines of one moment, or only counting its failures.
+func repeatDelay(unchangedFor time.Duration) time.Duration {
+	return min(max(unchangedFor/5, repeatDelayMin), repeatDelayMax)
+}
+
+// deadlineTimeout is how long onDeadline, or the alarm hook, may keep its key's turn.
+func (c *Config) deadlineTimeout() time.Duration { return max(c.HookTimeout, time.Minute) }
 
 var errKeyStops = errors.New("the key is stopping")
 

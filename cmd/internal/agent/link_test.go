@@ -79,6 +79,24 @@ func TestLink_LendsRightForDeadline(t *testing.T) {
 	})
 }
 
+// A forked helper has the newest link, but not the worker's threads.
+func TestLink_LendsRightToWorker(t *testing.T) {
+	runLab(t, func(l *lab) {
+		var epochs sync.Map
+		a := l.newLinkAgent("a1", &epochs).start()
+		open := func(name string, pid int) *fakeState {
+			hello := docState
+			hello.PID = pid
+			return a.openState(name, hello, noDeadline)
+		}
+		open("master", workerPID-1)
+		open("worker", workerPID)
+		open("helper", workerPID+1).setAlarm(a.activate(&epochs, "1"), 0)
+		time.Sleep(time.Second)
+		l.wantCount("worker deadline", 1)
+	})
+}
+
 // Neither a State without the option nor an agent without --alarms ends an alarm.
 func TestLink_AlarmWaitsForDeadline(t *testing.T) {
 	runLab(t, func(l *lab) {
@@ -95,10 +113,15 @@ func TestLink_AlarmWaitsForDeadline(t *testing.T) {
 }
 
 func TestLink_StopsSlowDeadline(t *testing.T) {
+	t.Run("default", func(t *testing.T) { testSlowDeadline(t, 10*time.Second, time.Minute) })
+	t.Run("longer --hook-timeout", func(t *testing.T) { testSlowDeadline(t, 2*time.Minute, 2*time.Minute) })
+}
+
+func testSlowDeadline(t *testing.T, hookTimeout, want time.Duration) {
 	runLab(t, func(l *lab) {
 		var epochs sync.Map
 		a := l.newLinkAgent("a1", &epochs)
-		a.config.IdleTimeout = 2 * time.Second
+		a.config.IdleTimeout, a.config.HookTimeout = 2*time.Second, hookTimeout
 		s := a.start().openState("worker", docState, func(_ *fakeState, call link.Frame) link.Frame {
 			if l.count("worker deadline") == 1 {
 				<-l.Context().Done()
@@ -107,7 +130,7 @@ func TestLink_StopsSlowDeadline(t *testing.T) {
 		})
 		s.want("", link.OpServe, forRequest)
 		s.setAlarm(a.activate(&epochs, "1"), 0)
-		time.Sleep(deadlineTimeout - time.Second)
+		time.Sleep(want - time.Second)
 		l.wantCount("worker", 1) // the key has stayed, and has had no second call
 		time.Sleep(5 * time.Second)
 		l.wantCount("worker stop", 1)
@@ -115,8 +138,8 @@ func TestLink_StopsSlowDeadline(t *testing.T) {
 	})
 }
 
-// The leader would back off after a time that is not later than the alarm's.
-func TestLink_RepeatsPastDeadlineQuickly(t *testing.T) {
+// A deadline that stays may be the next of several for one moment, or one whose callback counts its failures.
+func TestLink_RepeatsSameDeadlineQuicklyAtFirst(t *testing.T) {
 	runLab(t, func(l *lab) {
 		var epochs sync.Map
 		a, at := l.newLinkAgent("a1", &epochs).start(), millisIn(0)
@@ -125,6 +148,28 @@ func TestLink_RepeatsPastDeadlineQuickly(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		if got := l.count("worker deadline"); got < 12 || got > 60 {
 			t.Errorf("got %d calls in 3 s, want 12 to 60", got)
+		}
+		time.Sleep(time.Minute)
+		before := l.count("worker deadline")
+		time.Sleep(time.Minute)
+		if got := l.count("worker deadline") - before; got < 5 || got > 6 {
+			t.Errorf("got %d calls in the second minute, want one in 10 s", got)
+		}
+	})
+}
+
+// The leader would back off after a time that is not later than the alarm's.
+func TestLink_RepeatsPastDeadlinesQuickly(t *testing.T) {
+	runLab(t, func(l *lab) {
+		var epochs sync.Map
+		a, first := l.newLinkAgent("a1", &epochs).start(), millisIn(0)
+		s := a.openState("worker", docState, func(*fakeState, link.Frame) link.Frame {
+			return link.Frame{At: first + int64(l.count("worker deadline"))}
+		})
+		s.setAlarm(a.activate(&epochs, "1"), 0)
+		time.Sleep(20 * time.Second)
+		if got := l.count("worker deadline"); got < 80 || got > 400 {
+			t.Errorf("got %d calls in 20 s, want 80 to 400", got)
 		}
 	})
 }

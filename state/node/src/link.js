@@ -37,7 +37,7 @@ export class Link {
     this.#socket.on("data", (text) => this.#receive(String(text)));
     this.#socket.on("error", (error) => this.close(error.message));
     this.#socket.on("close", () => this.close());
-    this.send({ ...hello, secret: url.pathname.slice(1) });
+    this.send({ ...hello, pid: process.pid, secret: url.pathname.slice(1) });
   }
 
   /**

@@ -71,7 +71,7 @@ class Link:
         self._numbers = itertools.count(1)
         self._awaited: dict[int, Callable[[Frame], None]] = {}  # the own calls without a reply
         self._running: dict[int, Request] = {}
-        self._send(hello | {"secret": address.path[1:]})
+        self._send(hello | {"pid": self._pid, "secret": address.path[1:]})
 
     @property
     def is_open(self) -> bool:

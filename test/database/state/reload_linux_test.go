@@ -57,6 +57,31 @@ func TestLink_Reload(t *testing.T) {
 	}
 }
 
+// A deadline that precedes the first request runs in the worker, although a helper has opened a newer link.
+func TestLink_ForkedHelper(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, "flask", 1)
+	s.Must(os.WriteFile(s.Path("main.py"), []byte(`import multiprocessing, os, expiry_flask
+from expiry_flask import app
+worker, has_restarted = os.getpid(), os.path.exists("restarted")
+def release_stock(_):
+    assert has_restarted
+    print("worker" if os.getpid() == worker else "helper", file=open("callers.txt", "a"), flush=True)
+expiry_flask.release_stock = release_stock
+helpers = multiprocessing.get_context("fork").Pool(1)
+`), 0o644))
+	s.startInstances(1, func(port string) []string {
+		return []string{python, "-m", "gunicorn", "--threads", "4", "--bind", "127.0.0.1:" + port, "main:app"}
+	}, "--shutdown-delay=0")
+	s.send("POST", "/carts/1", "tea")
+	s.Must(os.WriteFile(s.Path("restarted"), nil, 0o644))
+	s.rollOut(0)
+	s.awaitExpiry()
+	if got := s.Read("callers.txt"); !strings.Contains(got, "worker") || strings.Contains(got, "helper") {
+		t.Errorf("on_deadline has run in %q, want only the worker", got)
+	}
+}
+
 // A script that opens a State beside the service exits by itself, and needs no close.
 func TestLink_ScriptExits(t *testing.T) {
 	t.Parallel()

@@ -126,6 +126,18 @@ func (t *Table) ObserveAlarm(a *lookupclient.Activation) {
 	t.update(a, func(r *record) { r.hasState = true })
 }
 
+// ObservePastDeadline records the deadline that remains after a key's alarm, although it has passed. It
+// returns for how long that has been the same.
+func (t *Table) ObservePastDeadline(a *lookupclient.Activation, deadline time.Time) (unchangedFor time.Duration) {
+	t.update(a, func(r *record) {
+		if !r.pastDeadline.Equal(deadline) {
+			r.pastDeadline, r.pastSince = deadline, time.Now()
+		}
+		unchangedFor = time.Since(r.pastSince)
+	})
+	return unchangedFor
+}
+
 // isRejection is false for a conflict, a lock and a rate limit, which are evidence of state.
 func isRejection(resp *http.Response) bool {
 	showsState := slices.Contains([]int{http.StatusConflict, http.StatusLocked, http.StatusTooManyRequests}, resp.StatusCode)

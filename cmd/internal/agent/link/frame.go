@@ -41,6 +41,7 @@ const (
 // Hello is the first line of a link. It describes the State.
 type Hello struct {
 	Secret      string `json:"secret,omitempty"`
+	PID         int    `json:"pid"`
 	Kind        string `json:"kind"`
 	Table       string `json:"table"`   // its name
 	TableID     string `json:"tableId"` // empty until the State has connected, or if the table has none

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,9 +14,10 @@ import (
 // server, a script that imports the module. So opening gives no right. A State asks for one at its
 // first call, and keeps it until its link closes.
 //
-// A deadline or a message can arrive before any request. The agent then lends the right to the newest
-// State, because a worker starts after its parent. If that was the wrong process, the first request
-// in the right one takes the right away.
+// A deadline or a message can arrive before any request. The agent then lends the right to the process
+// that accepts the service's connections: a parent or a forked helper lacks the worker's threads. If it
+// cannot find that process, it takes the newest State. If that was wrong, the first request takes the
+// right away.
 
 // handOverTime is how long a State waits for its predecessor to exit, as in a reload.
 const handOverTime = 3 * time.Second
@@ -105,6 +107,8 @@ type Wanted struct {
 	HasJobs        bool   // likewise
 	TakesAlarms    bool   // if true, it must have either
 	Table, TableID string // if not empty, it must have that table
+
+	worker int // if not zero, a State of this process comes before newer ones
 }
 
 func (w Wanted) matches(l *Link) bool {
@@ -127,6 +131,9 @@ func (s *Server) Use(ctx context.Context, w Wanted, op string) (_ *Link, finish 
 		// During a reload, the newest State is the parent's. The service responds only once it has a worker.
 		if err := s.config.Probe(ctx); err != nil {
 			return nil, nil, fmt.Errorf("the service does not respond: %w", err)
+		}
+		if s.count(w) > 1 {
+			w.worker = s.config.FindWorker()
 		}
 		l = s.take(w, true)
 	}
@@ -155,19 +162,34 @@ func (s *Server) take(w Wanted, mayLend bool) *Link {
 	return chosen
 }
 
-// choose returns the matching link that serves, or if mayLend the newest. It returns nil if there is
-// none. The caller holds mu.
-func (s *Server) choose(w Wanted, mayLend bool) (newest *Link) {
+// count returns the number of matching links.
+func (s *Server) count(w Wanted) (n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.kind(w.Kind).links {
+		if w.matches(l) {
+			n++
+		}
+	}
+	return n
+}
+
+// choose returns the matching link that serves, or if mayLend the worker's or the newest. It returns
+// nil if there is none. The caller holds mu.
+func (s *Server) choose(w Wanted, mayLend bool) *Link {
+	var ofWorker, newest *Link
 	for _, l := range s.kind(w.Kind).links {
 		switch {
 		case !w.matches(l):
 		case l.isServing:
 			return l
+		case mayLend && w.worker != 0 && l.PID == w.worker:
+			ofWorker = l
 		case mayLend:
 			newest = l
 		}
 	}
-	return newest
+	return cmp.Or(ofWorker, newest)
 }
 
 func (s *Server) putBack(l *Link) {

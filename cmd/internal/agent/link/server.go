@@ -37,7 +37,9 @@ type Config struct {
 	CheckTable func(ctx context.Context, kind, tableID string) error
 	// Probe returns nil once the service has responded to a request.
 	Probe func(ctx context.Context) error
-	Warn  func(message string, args ...any)
+	// FindWorker returns the pid of the process that accepts the service's connections, or zero.
+	FindWorker func() int
+	Warn       func(message string, args ...any)
 }
 
 // Server accepts the links of one run of the service. It is safe for concurrent use.

@@ -27,6 +27,8 @@ type Host interface {
 	ExposedAddress(ctx context.Context) string
 	// Workers returns the pids of the processes that accept the service's connections, if it finds several.
 	Workers(ctx context.Context) []int
+	// FindWorker returns the pid of a process that accepts the service's connections, or zero.
+	FindWorker(ctx context.Context) int
 }
 
 // Process is the service's command and all its descendants. Only Wait blocks.

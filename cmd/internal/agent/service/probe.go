@@ -16,6 +16,12 @@ func (s *Service) Probe(ctx context.Context) error {
 	}
 }
 
+// FindWorker implements that method of [Host]. Concurrent callers share one search.
+func (s *Service) FindWorker() int {
+	pid, _, _ := s.probes.Do("worker", func() (any, error) { return s.host.FindWorker(s.Context), nil })
+	return pid.(int)
+}
+
 // SlowChecks returns how many of the regular health checks have had to wait for the service. A check
 // counts as soon as it has taken a quarter of its timeout.
 func (s *Service) SlowChecks() int64 { return s.slowChecks.Load() }

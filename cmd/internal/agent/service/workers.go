@@ -13,6 +13,8 @@ import (
 const (
 	// One worker can win many connections in a row, so the search takes several rounds.
 	searchRounds = 6
+	// A busy worker can be too slow for many rounds. These take about 2 s.
+	busyRounds = 100
 	// An idle connection blocks a service with one thread, so a round is small and brief.
 	roundConnections = 4
 	// acceptTime is how long the service gets for each connection.
@@ -37,7 +39,18 @@ func (h osHost) Workers(ctx context.Context) []int {
 	return nil
 }
 
-// searchOnce is one round of Workers.
+func (h osHost) FindWorker(ctx context.Context) int {
+	search := proctree.NewWorkerSearch()
+	for round := 0; round < busyRounds && ctx.Err() == nil; round++ {
+		h.searchOnce(ctx, search)
+		if pids := search.Workers(); len(pids) > 0 {
+			return pids[0]
+		}
+	}
+	return 0
+}
+
+// searchOnce is one round of a search.
 func (h osHost) searchOnce(ctx context.Context, search *proctree.WorkerSearch) {
 	connecting, cancel := context.WithTimeout(ctx, connectTime)
 	defer cancel()
