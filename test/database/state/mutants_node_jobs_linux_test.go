@@ -51,7 +51,7 @@ var nodeJobMutants = []mutant{
 	{"run-jobs-fake-timers", pg, "change.js", "change.length === 1", "false"},
 	{"run-jobs-fake-timers", pg, "jobs.js", "checkResult(name, await handler(job))", "await handler(job)"},
 
-	{"key-invalid-schedule", pg, "draft.js", "!this.#jobNames?.has(name)", "false"},
+	{"key-invalid-schedule", pg, "draft.js", "!this.#jobNames.has(name)", "false"},
 	{"key-invalid-schedule", pg, "draft.js", " && at >= earliest", ""},
 	{"key-invalid-send", pg, "draft.js", "    checkReceiver(kind, key);", ""},
 	{"key-caught-schedule", pg, "draft.js", "const others = ", "const others = this.header = "},
