@@ -20,6 +20,7 @@ const (
 //   - Each hook that succeeds while others wait raises the limit by one, so an event loop soon gets
 //     all that are due. Hooks that hang raise nothing.
 //   - If a health check has to wait, the limit becomes half of the running hooks.
+//   - Once no hook runs, the limit is as at first.
 //   - A kind without a running hook always gets a turn, so another kind cannot block it.
 //
 // It is safe for concurrent use.
@@ -95,8 +96,8 @@ func (t *alarmTurns) adjustLimit() {
 	case checks != t.seenChecks && t.running > 0:
 		t.limit = min(t.limit, max(t.running/2, 1))
 		t.pausedUntil = time.Now().Add(alarmHooksPause)
-	case t.running == 0 && !t.isPaused(): // the next burst may hang, however well the last one went
-		t.limit = alarmHooksBase
+	case t.running == 0: // the last burst says nothing about the next
+		t.limit, t.pausedUntil = alarmHooksBase, time.Time{}
 	}
 	t.seenChecks = checks
 }
