@@ -6,25 +6,26 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// Failures counts the failed items of a bulk command. The reason of the first one determines the
-// exit status.
+// Failures counts the failed items of a bulk command. A bad line determines the exit status, or else
+// the first failure: the order of the two depends on how the input was split into batches.
 type Failures struct {
-	n     int
-	first apiv1.Reason
+	n      int
+	reason apiv1.Reason
 }
 
 // Add counts an item that failed for the given reason.
 func (f *Failures) Add(r apiv1.Reason) {
 	f.n++
 	if f.n == 1 {
-		f.first = r
+		f.reason = r
 	}
 }
 
 // AddBadLines reports and counts input lines that have no valid identity.
 func (f *Failures) AddBadLines(a *App, errs []error) {
 	for _, err := range errs {
-		f.Add(apiv1.ReasonInvalidArgument)
+		f.n++
+		f.reason = apiv1.ReasonInvalidArgument
 		a.Logf("error: %v", err)
 	}
 }
@@ -43,8 +44,8 @@ func (f *Failures) Err() error {
 		return nil
 	}
 	return &ExitError{
-		Status: ExitStatus(f.first),
+		Status: ExitStatus(f.reason),
 		Err:    fmt.Errorf("%d of the identities failed", f.n),
-		Hint:   "berth explain " + string(f.first),
+		Hint:   "berth explain " + string(f.reason),
 	}
 }
