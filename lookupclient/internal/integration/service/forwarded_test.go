@@ -165,6 +165,11 @@ func TestSinglePort_TrustsOnlySignedHeaders(t *testing.T) {
 	})
 }
 
+// ownersMiddleware changes nothing. Without any, a response would pass the forwarder's.
+type ownersMiddleware struct{ http.ResponseWriter }
+
+func (w ownersMiddleware) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
 // http.TimeoutHandler does not limit how long a response takes to send, so the forwarder's must not either.
 //
 // Here the owner is slow. With a slow client, the proxy would wait for a mutex, which stops virtual time.
@@ -183,7 +188,7 @@ func TestTimeoutHandler_SparesARelayedResponse(t *testing.T) {
 					if req.Header.Get("Berth-Route") == "" {
 						limited.ServeHTTP(w, req)
 					} else {
-						routes.ServeHTTP(w, req)
+						routes.ServeHTTP(ownersMiddleware{w}, req)
 					}
 				})
 			}
