@@ -3,7 +3,7 @@
 # The suites of test-system. Those that mostly wait run two at a time, the longest first. The others
 # load the machine, or have members that keep their leases only if they get CPU time.
 WAITING_SUITES := test-database test-faultapp test-state test-protoactor test-etcd test-examples test-node test-differential test-tools
-BUSY_SUITES    := test-load test-console test-root test-balancers test-agent-race
+BUSY_SUITES    := test-load test-console test-root test-runner test-balancers test-agent-race
 
 .PHONY: test-system $(WAITING_SUITES) $(BUSY_SUITES) testdrivers drivertools agenttools statetools databases database-faults
 
@@ -13,6 +13,7 @@ WALLET  := examples/wallet
 ETCD    := lookupclient/contract/etcdstore
 ACTOR   := lookupclient/protoactor
 BALANCE := test/balancers
+RUNNER  := jepsen-lite/runner
 
 # $(call strict,MODULE) is go test in a module, but fails if a test is skipped.
 strict = $(CACHE)/noskips $(GO) -C $(1) test -json -count=1 -vet=off
@@ -32,9 +33,13 @@ suites = $(AGAIN) --no-print-directory --keep-going --output-sync=target -j $(1)
 timed-%:
 	@MAKEFLAGS=--no-print-directory $(SCRIPTS)/step $(AGAIN) $*
 
-test-root: # the part of test-system that runs the root module's system tests
+# The fault runner's test process forwards every frame of its cluster. Beside other packages' tests, it
+# can get too little CPU time for an election.
+test-root: FILES = $(filter-out ./$(RUNNER)/%,$(SYSTEM_FILES))
+test-runner: FILES = $(filter ./$(RUNNER)/%,$(SYSTEM_FILES))
+test-root test-runner: # the parts of test-system that run the root module's system tests
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
-	$(call strict,.) -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(SYSTEM_FILES),1)' $(sort $(dir $(SYSTEM_FILES)))
+	$(call strict,.) -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(FILES),1)' $(sort $(dir $(FILES)))
 	@rm -rf $(FAILED)/$@
 
 test-balancers: # the part of test-system that runs clusters behind HAProxy and nginx
