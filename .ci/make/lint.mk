@@ -18,7 +18,7 @@ lintjs: jstools $(GRAPHILE)/node_modules/.package-lock.json # the part of lint t
 jstools: $(addsuffix /node_modules/.package-lock.json,$(JS) test test/agent/yjs $(SERVICES) $(STATE) $(NODE) $(ROOMS) $(RELEASED))
 
 %/node_modules/.package-lock.json: %/package-lock.json
-	@command -v npm >/dev/null || { echo "the JavaScript linters and tests need Node.js 20 or later, with npm"; exit 1; }
+	@command -v npm >/dev/null || { echo "the JavaScript linters and tests need Node.js 26 or later, with npm"; exit 1; }
 	cd $* && npm ci --ignore-scripts --no-audit --no-fund
 
 lintpy: pytools # the part of lint that checks Python: ruff, and mypy in strict mode

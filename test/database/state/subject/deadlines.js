@@ -40,7 +40,7 @@ class Callbacks {
 
   /** Returns the value that the next callback has got. */
   async next() {
-    const { value: [cart] } = await this.#begun.next();
+    const { value: [cart] = [] } = await this.#begun.next();
     return cart;
   }
 }

@@ -65,7 +65,8 @@ class Attempts {
 
   /** Returns what the next attempt has got. */
   async next() {
-    const { value: [{ key, value, args, token, attempt }] } = await this.#begun.next();
+    const { value: [job] = [] } = await this.#begun.next();
+    const { key, value, args, token, attempt } = job;
     return { key, value, args, token, attempt };
   }
 }

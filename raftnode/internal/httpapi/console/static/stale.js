@@ -15,6 +15,11 @@ import { count } from "./format.js";
  */
 
 /**
+ * @template T
+ * @typedef {T & {fallback?: Fallback}} WithFallback
+ */
+
+/**
  * Reports whether the server responds, but cannot reach a leader that has a majority.
  * @param {ApiError} error
  */
@@ -24,7 +29,7 @@ export const lacksLeader = (error) => /^(NO_LEADER|NO_QUORUM|UNREACHABLE)$/.test
  * Calls load for the current state. If there is no leader, calls it again for the server's own.
  * @template {{read?: Read}} T
  * @param {(level: "leader" | "stale") => Promise<T>} load
- * @returns {Promise<T & {fallback?: Fallback}>}
+ * @returns {Promise<WithFallback<T>>}
  */
 export async function currentOrStale(load) {
   try {
@@ -40,7 +45,7 @@ export async function currentOrStale(load) {
 /**
  * A feed that falls back to the server's own state.
  * @template {{read?: Read}} T
- * @extends {Feed<T & {fallback?: Fallback}>}
+ * @extends {Feed<WithFallback<T>>}
  */
 export class FallbackFeed extends Feed {
   /**
