@@ -17,8 +17,6 @@ const ENTRIES_BYTES_MAX = 1 << 20;
 const KEY_BYTES_MAX = 512;
 const KIND = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
-/** Half a surrogate pair would reach Go as another character. */
-const UNPAIRED_SURROGATE = /\p{Cs}/u;
 const CONTROL = /\p{Cc}/u;
 
 const SCHEDULE_OPTIONS = ["id", "at", "args"];
@@ -186,7 +184,8 @@ export function checkName(what, name) {
  * @param {number} bytesMax
  */
 function checkText(what, text, bytesMax) {
-  if (typeof text !== "string" || text === "" || UNPAIRED_SURROGATE.test(text)) {
+  // Half a surrogate pair would reach Go as another character.
+  if (typeof text !== "string" || text === "" || !text.isWellFormed()) {
     throw new TypeError(`${what} is ${inspect(text)}: pass a string that is not empty, and is valid Unicode`);
   }
   const bytes = Buffer.byteLength(text);

@@ -14,12 +14,9 @@ const TIMEOUT_MS = 2000;
 export async function killStatement(connection, table) {
   const { config, threadId } = connection;
   const killer = new connection.constructor(null, { config });
-  /** @type {NodeJS.Timeout | undefined} */
-  let timer;
-  const failed = new Promise((_, reject) => {
-    killer.on("error", reject);
-    timer = setTimeout(reject, TIMEOUT_MS);
-  });
+  const { promise: failed, reject } = Promise.withResolvers();
+  killer.on("error", reject);
+  const timer = setTimeout(reject, TIMEOUT_MS);
   try {
     await Promise.race([kill(killer.promise(), Number(threadId), table), failed]);
   } finally {

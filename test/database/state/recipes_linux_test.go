@@ -225,7 +225,7 @@ import { headersFor, memory } from "berth-state/testing";
 
 State.open(memory(), "cart", { total: 7 }).then((carts) => carts.get(headersFor("cart/42"))).then(console.log);
 `)
-		p.run("node node_modules/typescript/bin/tsc --strict --skipLibCheck --types node main.ts --module "+s.span("nodenext"), "")
+		p.run("node node_modules/@typescript/native/bin/tsc --strict --skipLibCheck --types node main.ts --module "+s.span("nodenext"), "")
 		p.run("node main.js", "{ total: 7 }")
 	})
 }

@@ -4,7 +4,6 @@ import { mock } from "node:test";
 import { State } from "berth-state";
 import { headersFor, memory, runJobs } from "berth-state/testing";
 
-process.removeAllListeners("warning"); // Node.js 20 calls its fake timers experimental
 mock.timers.enable();
 
 const headers = headersFor("log/1");

@@ -27,6 +27,7 @@ const LOSSES = [
   () => NaN, () => -Infinity, () => 2 ** 53, () => 1n, () => Symbol(), () => () => {}, () => new Set(), () => new Date(0),
   () => Object(1), () => Buffer.of(1), () => [undefined], () => new Array(1), () => Object.assign([1], { name: 1 }),
   () => ({ toJSON: () => 1 }), () => new (class Item {})(), () => cycle(), () => Object.defineProperty({}, "toJSON", { value: () => 1 }),
+  () => JSON.rawJSON("1"),
 ];
 
 function cycle() {
