@@ -1,7 +1,6 @@
 // Loads berth.proto, and converts its durations and errors.
 import { createRequire } from "node:module";
 import { dirname } from "node:path";
-import { fileURLToPath } from "node:url";
 import { loadSync } from "@grpc/proto-loader";
 import protobuf from "protobufjs";
 
@@ -12,7 +11,7 @@ import protobuf from "protobufjs";
 
 const definitions = loadSync("berth.proto", {
   includeDirs: [
-    fileURLToPath(new URL(".", import.meta.url)),
+    import.meta.dirname,
     dirname(createRequire(import.meta.url).resolve("protobufjs")), // for google/api/annotations.proto
   ],
   longs: String,

@@ -9,12 +9,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 
 /** @import {ChildProcess} from "node:child_process" */
 
 const binary = process.env.BERTH ?? "berth";
-const service = fileURLToPath(new URL("server.js", import.meta.url));
+const service = `${import.meta.dirname}/server.js`;
 const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("BERTH_")));
 const dir = mkdtempSync(join(tmpdir(), "berth-rooms-"));
 

@@ -6,12 +6,11 @@ import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { Client } from "../client.js";
 
 /** @import { AddressInfo, Server, Socket } from "node:net" */
 
-const berth = process.env.BERTH_BINARY ?? fileURLToPath(new URL("../../../bin/berth", import.meta.url));
+const berth = process.env.BERTH_BINARY ?? `${import.meta.dirname}/../../../bin/berth`;
 
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1)); // which kills the servers
 

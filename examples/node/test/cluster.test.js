@@ -6,7 +6,6 @@ import { cp, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { after, before, describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { Client } from "../client.js";
 import { monotonic } from "../lease.js";
@@ -234,7 +233,7 @@ describe("on a healthy cluster", { concurrency: true }, () => {
   it("a copy of main.js keeps its count, and rejects a request that waited while it was paused", async (t) => {
     const copy = await mkdtemp(`${tmpdir()}/berth-copy-`);
     t.after(() => rm(copy, { recursive: true }));
-    await cp(fileURLToPath(new URL("..", import.meta.url)), copy, { recursive: true });
+    await cp(`${import.meta.dirname}/..`, copy, { recursive: true });
     const [main, env] = [`${copy}/main.js`, { ...process.env, BERTH_SERVER: cluster.servers.join(), COUNTER_DATA: `${copy}/data` }];
     const increment = async () => (await promisify(execFile)(process.execPath, [main, "increment", "é 1"], { env })).stdout;
     const host = spawn(process.execPath, [main, "host", "paused"], { env, stdio: ["ignore", "pipe", "inherit"] });
