@@ -6,7 +6,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"

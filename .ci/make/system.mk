@@ -52,7 +52,7 @@ test-tools: # the part of test-system that tests the tools of CI and of releases
 	$(call strict,.ci/tools) ./noskips
 	$(call strict,deploy/tools) -short ./...
 
-test-console: build jstools ## Tests: run the part of test-system that tests the web console and the rooms example in Chromium; needs Node.js 20 or later
+test-console: build jstools ## Tests: run the part of test-system that tests the web console and the rooms example in Chromium; needs Node.js 26 or later
 	@$(INSTALL) browser
 	node --test --test-concurrency 3 --test-reporter spec test/console/*.test.js test/agent/rooms.test.js
 

@@ -21,7 +21,7 @@ jobs:
           fetch-depth: 0 # the test of released links reads each release's commit
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - run: make test lint-go
 
@@ -32,19 +32,19 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - run: make test-protoactor
 
   state: # the libraries for Node.js and Python, on PostgreSQL, MySQL and MariaDB
     runs-on: ubuntu-latest
-    container: golang:1.26-bookworm # make installs the databases and the drivers from Debian
+    container: golang:1.27-bookworm # make installs the databases and the drivers from Debian
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: "20"
+          node-version: "26"
       - run: git config --global --add safe.directory "$PWD"
       - uses: mamba-org/setup-micromamba@v2 # for MySQL, and the current Django and FastAPI
       - run: make test-state
@@ -56,7 +56,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
       - run: go install golang.org/x/vuln/cmd/govulncheck@v1.10.0
       - name: Check the modules that users import

@@ -76,9 +76,9 @@ func buildCopies(l *proctest.Lab, positions *token.FileSet, examples []example) 
 		mains += fmt.Sprintf(`"%d": e%[1]d.Main, `, i)
 	}
 	write("main.go", fmt.Sprintf(dispatcher, imports, mains))
-	write("go.mod", "module example.com/app\n\ngo 1.26.0\n")
+	write("go.mod", "module example.com/app\n\ngo 1.27.0\n")
 	quickstart := proctest.RepoPath("examples/quickstart") // which requires the driver
-	write("go.work", fmt.Sprintf("go 1.26.0\n\nuse (\n\t.\n\t%q\n\t%q\n)\n", proctest.RepoPath("."), quickstart))
+	write("go.work", fmt.Sprintf("go 1.27.0\n\nuse (\n\t.\n\t%q\n\t%q\n)\n", proctest.RepoPath("."), quickstart))
 	sums, err := os.ReadFile(filepath.Join(quickstart, "go.work.sum"))
 	l.Must(err)
 	write("go.work.sum", string(sums))

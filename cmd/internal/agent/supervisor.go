@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"github.com/berth/berth/cmd/internal/agent/keys"
 	"github.com/berth/berth/cmd/internal/agent/link"

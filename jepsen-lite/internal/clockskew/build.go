@@ -45,7 +45,7 @@ var (
 // patch replaces pattern with text in a file of package runtime.
 type patch struct{ file, pattern, text string }
 
-// patches apply to package runtime of Go 1.26.
+// patches apply to package runtime of Go 1.27.
 var patches = []patch{
 	{"time_nofake.go", "func nanotime() int64 {\n\treturn nanotime1()\n}", "func nanotime() int64 {\n\treturn skewedNano(nanotime1())\n}"},
 	// time.Now reads both clocks in assembly. Rename that function to realNow and wrap it.

@@ -27,7 +27,7 @@ func TestPatch_MovedClockFile(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			root := t.TempDir()
-			files := map[string][]byte{"go.mod": []byte("module " + tt.module + "\n\ngo 1.26\n")}
+			files := map[string][]byte{"go.mod": []byte("module " + tt.module + "\n\ngo 1.27\n")}
 			for _, name := range tt.present {
 				b, err := os.ReadFile(filepath.Join("../../..", name))
 				must.Succeed(t, err)

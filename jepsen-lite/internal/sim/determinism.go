@@ -26,7 +26,7 @@ var (
 	seededFile string
 )
 
-// patches make the Go 1.26 runtime deterministic. File names are relative to src/runtime. Heap
+// patches make the Go 1.27 runtime deterministic. File names are relative to src/runtime. Heap
 // addresses must be the same in every run too, because the iteration order of a map with pointer
 // keys depends on them.
 var patches = []struct{ file, pattern, text string }{

@@ -3,8 +3,9 @@ package apimsg
 import (
 	"crypto/sha256"
 	"math"
+	"strings"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/oklog/ulid/v2"
 
 	"github.com/berth/berth/fsm"
@@ -40,8 +41,8 @@ func parseRequestID(text string) snapshot.RequestID {
 	if id, err := ulid.ParseStrict(text); err == nil {
 		return snapshot.RequestID(id)
 	}
-	id, err := uuid.Parse(text)
-	if err != nil || id == uuid.Nil || uuid.Validate(text) != nil { // Parse ignores what encloses a UUID
+	id, err := uuid.Parse(strings.ToLower(text)) // it knows the prefix of a URN only in lowercase
+	if err != nil || id == uuid.Nil() {
 		return snapshot.RequestID{}
 	}
 	sum := sha256.Sum256(id[:])

@@ -2,8 +2,8 @@ package apimsg
 
 import (
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/oklog/ulid/v2"
 
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -14,14 +14,14 @@ func TestParseRequestID_UUIDSpellings(t *testing.T) {
 	const want = "1N8AJQ7GN9JT82K5WS9FSVDM6B" // servers of all versions must agree on it
 	for _, text := range []string{
 		"0192f3a4-5b6c-7000-8000-0123456789ab", "0192F3A4-5B6C-7000-8000-0123456789AB", "0192f3a45b6c700080000123456789ab",
-		"{0192f3a4-5b6c-7000-8000-0123456789ab}", "urn:uuid:0192f3a4-5b6c-7000-8000-0123456789ab",
+		"{0192f3a4-5b6c-7000-8000-0123456789ab}", "urn:uuid:0192f3a4-5b6c-7000-8000-0123456789ab", "URN:UUID:0192F3A4-5B6C-7000-8000-0123456789AB",
 	} {
 		if got := ulid.ULID(parseRequestID(text)).String(); got != want {
 			t.Errorf("%s: got %s, want %s", text, got, want)
 		}
 	}
 	for _, text := range []string{
-		uuid.Nil.String(), "0192f3a4-5b6c-7000-8000-0123456789a", "0192f3a4-5b6c-7000-8000-0123456789ag",
+		uuid.Nil().String(), "0192f3a4-5b6c-7000-8000-0123456789a", "0192f3a4-5b6c-7000-8000-0123456789ag",
 		"10192f3a4-5b6c-7000-8000-0123456789ab1", " 0192f3a4-5b6c-7000-8000-0123456789ab",
 	} {
 		if got := parseRequestID(text); got != (snapshot.RequestID{}) {
