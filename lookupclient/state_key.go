@@ -13,6 +13,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/berth/berth/lookupclient/internal/roundtrip"
 	"github.com/berth/berth/lookupclient/jobs"
 	"github.com/berth/berth/placement"
 )
@@ -161,6 +162,9 @@ func encodeArgs(args any) (json.RawMessage, error) {
 		return nil, nil
 	}
 	text, err := compactJSON(args)
+	if err == nil {
+		err = roundtrip.CheckStrings(args, text)
+	}
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%w: the arguments: %w", ErrInvalid, err)

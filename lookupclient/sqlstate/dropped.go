@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/berth/berth/lookupclient/internal/roundtrip"
 )
 
 // droppedMax is how many names droppedFields returns.
@@ -61,15 +63,11 @@ func collectDropped(before, after any, t reflect.Type, dropped map[string]bool) 
 			place := placeFor(name, t)
 			if isKept {
 				collectDropped(value, kept, place, dropped)
-			} else if place == nil && !isEmpty(value) && !encodesItself(t) {
+			} else if place == nil && !isEmpty(value) && !roundtrip.MarshalsJSON(reflect.PointerTo(t)) {
 				dropped[name] = true
 			}
 		}
 	}
-}
-
-func encodesItself(t reflect.Type) bool {
-	return reflect.PointerTo(t).Implements(reflect.TypeFor[json.Marshaler]())
 }
 
 // elementType returns the type of the elements of a list, or nil.
@@ -99,29 +97,28 @@ func storedFieldsOf(t reflect.Type) map[string]reflect.Type {
 		return fields.(map[string]reflect.Type)
 	}
 	fields := map[string]reflect.Type{}
-	for _, f := range reflect.VisibleFields(t) {
-		if hasOwnName(t, f) {
-			fields[strings.ToLower(cmp.Or(taggedName(f), f.Name))] = f.Type
+	structs := []reflect.Type{t} // the outer ones first, because their fields hide promoted ones
+	for i := 0; i < len(structs); i++ {
+		for f := range structs[i].Fields() {
+			name, isPromoted := nameOf(f)
+			switch {
+			case isIgnored(f):
+			case isPromoted && !slices.Contains(structs, indirect(f.Type)):
+				structs = append(structs, indirect(f.Type))
+			case !isPromoted && fields[name] == nil:
+				fields[name] = f.Type
+			}
 		}
 	}
 	storedFields.Store(t, fields)
 	return fields
 }
 
-// hasOwnName reports whether a visible field of t has a name of its own in the JSON object of t.
-func hasOwnName(t reflect.Type, f reflect.StructField) bool {
-	for n := 1; n < len(f.Index); n++ {
-		if embedded := t.FieldByIndex(f.Index[:n]); taggedName(embedded) != "" {
-			return false // JSON nests that struct
-		}
-	}
-	promotesFields := f.Anonymous && taggedName(f) == "" && isStruct(f.Type)
-	return !promotesFields && !isPathIgnored(t, f.Index)
-}
-
-func taggedName(f reflect.StructField) string {
-	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-	return name
+// nameOf returns a field's name in JSON, in lowercase. If isPromoted, JSON has the field's own fields instead.
+func nameOf(f reflect.StructField) (name string, isPromoted bool) {
+	tagged, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+	isEmbedded := tagged == "" && (f.Anonymous || options == "embed")
+	return strings.ToLower(cmp.Or(tagged, f.Name)), isEmbedded && isStruct(f.Type)
 }
 
 // zeroTime is the JSON of a time.Time that has not been set.

@@ -2,6 +2,7 @@ package sqlstate
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"strings"
 	"testing"
 )
@@ -24,6 +25,11 @@ type holds struct{}
 
 func (*holds) MarshalJSON() ([]byte, error) { return []byte(`{"row":{}}`), nil }
 
+// total has a computed field, which it has stopped writing.
+type total struct{}
+
+func (total) MarshalJSONTo(e *jsontext.Encoder) error { return e.WriteValue([]byte("{}")) }
+
 func TestDroppedFields(t *testing.T) {
 	type seat struct{ User string }
 	type show struct {
@@ -34,7 +40,9 @@ func TestDroppedFields(t *testing.T) {
 		Users sessions
 		Offer offer
 		Holds *holds
-		Cache int `json:"-"`
+		Total total
+		Hall  struct{ Box seat } `json:",embed"`
+		Cache int                `json:"-"`
 		seat  `json:"best"`
 	}
 	for stored, want := range map[string]string{
@@ -43,6 +51,8 @@ func TestDroppedFields(t *testing.T) {
 		`{"Offer":{"Active":true}}`:            "",
 		`{"Offer":{"Seat":{"Row":1}}}`:         "Row",
 		`{"Holds":{"a":1,"row":{"b":1}}}`:      "",
+		`{"Total":{"Cents":1}}`:                "",
+		`{"Box":{"User":"ann","Row":1}}`:       "Row",
 		`{"Voters":{"ann":{}}}`:                "Voters",
 		`{"Cache":1,"User":"ann"}`:             "Cache User",
 		`{"Sold":1}`:                           "",

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/roundtrip"
 	"github.com/berth/berth/placement"
 )
 
@@ -81,6 +82,8 @@ func withResult[R any](blank receipt, result R) (receipt, R, error) {
 		err = fmt.Errorf("it has %d bytes of JSON, at most %d are allowed", len(text), ResultBytesMax)
 	case !utf8.Valid(text): // a json.RawMessage may have any bytes
 		err = errors.New("it is not UTF-8")
+	default:
+		err = roundtrip.CheckStrings(&result, text)
 	}
 	if err != nil {
 		return "", result, fmt.Errorf("%w: encode the result: %w", ErrValue, err)
@@ -89,7 +92,7 @@ func withResult[R any](blank receipt, result R) (receipt, R, error) {
 	if result, err = resultOf[R](complete); err != nil {
 		return "", result, err
 	}
-	return complete, result, checkUnaltered(complete.result(), result)
+	return complete, result, checkUnrounded(complete.result(), result)
 }
 
 func resultOf[R any](r receipt) (result R, _ error) {

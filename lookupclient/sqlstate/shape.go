@@ -1,7 +1,6 @@
 package sqlstate
 
 import (
-	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +9,8 @@ import (
 	"sync"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/berth/berth/lookupclient/internal/roundtrip"
 )
 
 // This file rejects types and values of which JSON would store less than they seem to hold.
@@ -40,11 +41,7 @@ func noExportedFieldError(t reflect.Type) error {
 }
 
 // hasMarshaler reports whether an addressable value of type t encodes itself.
-func hasMarshaler(t reflect.Type) bool { return isMarshaler(reflect.PointerTo(t)) }
-
-func isMarshaler(t reflect.Type) bool {
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-}
+func hasMarshaler(t reflect.Type) bool { return roundtrip.Marshals(reflect.PointerTo(t)) }
 
 // isIgnored reports whether JSON skips a field.
 func isIgnored(f reflect.StructField) bool {
@@ -88,7 +85,7 @@ func checkNested(v reflect.Value) error {
 	if !v.IsValid() || isScalar(v.Type()) {
 		return nil
 	}
-	if isMarshaler(v.Type()) || (v.CanAddr() && hasMarshaler(v.Type())) {
+	if roundtrip.Marshals(v.Type()) || (v.CanAddr() && hasMarshaler(v.Type())) {
 		return nil
 	}
 	switch v.Kind() {
@@ -136,11 +133,14 @@ func isScalar(t reflect.Type) bool {
 	return t.Kind() <= reflect.Complex128 || t.Kind() == reflect.String
 }
 
-func isStruct(t reflect.Type) bool {
+func isStruct(t reflect.Type) bool { return indirect(t).Kind() == reflect.Struct }
+
+// indirect returns what t points to, or else t.
+func indirect(t reflect.Type) reflect.Type {
 	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
+		return t.Elem()
 	}
-	return t.Kind() == reflect.Struct
+	return t
 }
 
 // isPathIgnored reports whether JSON skips a field, or a struct that it is promoted from.

@@ -32,6 +32,9 @@ func encode[T any](v T, schema int) (sql.NullString, error) {
 		return sql.NullString{}, nil
 	}
 	b, err := json.Marshal(&v) // a pointer, or methods with pointer receivers would be ignored
+	if err == nil {
+		err = roundtrip.CheckStrings(&v, b)
+	}
 	if err != nil {
 		return sql.NullString{}, fmt.Errorf("%w: %w", ErrValue, err)
 	}
@@ -84,7 +87,7 @@ func decodeWhole[T any](column sql.NullString, ownSchema int) (T, error) {
 	return v, nil
 }
 
-// reload decodes the column that encode has made of v. It fails if JSON has altered v.
+// reload decodes the column that encode has made of v. It fails if JSON has rounded an integer.
 func reload[T any](v T, column sql.NullString, schema int) (T, error) {
 	if len(column.String) <= ValueBytesMax { // otherwise, decode checks the size
 		if loaded, ok := roundtrip.Predict(v); ok {
@@ -96,7 +99,7 @@ func reload[T any](v T, column sql.NullString, schema int) (T, error) {
 		return loaded, err
 	}
 	_, text := splitSchema(column.String)
-	return loaded, checkUnaltered(text, loaded)
+	return loaded, checkUnrounded(text, loaded)
 }
 
 // splitSchema returns the schema number and the JSON of a column. An invalid prefix stays in the JSON.

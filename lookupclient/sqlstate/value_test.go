@@ -3,6 +3,8 @@ package sqlstate
 import (
 	"database/sql"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"net/netip"
 	"testing"
@@ -59,6 +61,42 @@ func TestEncode_NestedStructWithoutExportedFields(t *testing.T) {
 	}
 	if _, err := encode(show{Seats: map[string]seat{"A1": {}}, Cache: ann}, 0); err != nil {
 		t.Errorf("a value that loses nothing: %v", err)
+	}
+}
+
+func TestEncode_InvalidUTF8(t *testing.T) {
+	for _, v := range []any{"a\xff", map[string]int{"\xff": 1}, []string{"\ufffd", "\xff"}} {
+		if _, err := encode(v, 0); !errors.Is(err, ErrValue) {
+			t.Errorf("%q: got %v, want ErrValue", v, err)
+		}
+	}
+	// JavaScript makes the second by cutting a string within an emoji.
+	for _, v := range []any{"\ufffd", json.RawMessage(`"\ud83d"`), []byte("\xff")} {
+		if _, err := encode(v, 0); err != nil {
+			t.Errorf("%q: got %v, want no error", v, err)
+		}
+	}
+}
+
+// streamed has only the methods of encoding/json/v2, which encoding/json calls too.
+type streamed struct{ n int }
+
+func (s streamed) MarshalJSONTo(e *jsontext.Encoder) error { return jsonv2.MarshalEncode(e, s.n) }
+
+func (s *streamed) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	return jsonv2.UnmarshalDecode(d, &s.n)
+}
+
+func TestCheckType_StreamingMarshaler(t *testing.T) {
+	type hiding struct {
+		streamed
+		N int
+	}
+	if err := checkType[streamed](); err != nil {
+		t.Errorf("got %v, want no error", err)
+	}
+	if err := checkType[hiding](); !errors.Is(err, ErrValue) {
+		t.Errorf("beside another field: got %v, want ErrValue", err)
 	}
 }
 

@@ -10,35 +10,22 @@ import (
 	"github.com/berth/berth/lookupclient/internal/roundtrip"
 )
 
-// This file rejects a value that JSON alters without an error. It replaces invalid UTF-8, and it decodes each
-// number in an interface as a float64. Both show if the decoded value is encoded again. That is needed only if
-// the text has a sign of either, so most writes pay for two scans.
+// This file rejects a value with an integer that JSON rounds, because it decodes each number in an interface
+// as a float64. That shows if the decoded value is encoded again, which is needed only if the text has a long number.
 
-const (
-	// replacement is how JSON encodes a byte that is not UTF-8. It does not escape a real U+FFFD.
-	replacement = `\ufffd`
-	// longIntegerDigits is the length of 2^53+1, the first integer that is no float64.
-	longIntegerDigits = 16
-)
+// longIntegerDigits is the length of 2^53+1, the first integer that is no float64.
+const longIntegerDigits = 16
 
-// checkUnaltered returns ErrValue if decoded, which comes from text, differs from the value that text encodes.
-func checkUnaltered[T any](text string, decoded T) error {
-	mayRound := !roundtrip.IsPlainData[T]() && hasLongDigits(text)
-	if !mayRound && !strings.Contains(text, replacement) {
+// checkUnrounded returns ErrValue if decoded, which comes from text, has another integer than text.
+func checkUnrounded[T any](text string, decoded T) error {
+	if roundtrip.IsPlainData[T]() || !hasLongDigits(text) {
 		return nil
 	}
 	b, err := json.Marshal(&decoded)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrValue, err)
 	}
-	again := string(b)
-	if again == text {
-		return nil
-	}
-	if strings.Count(again, replacement) < strings.Count(text, replacement) {
-		return fmt.Errorf("%w: JSON would alter a string that is not UTF-8; use []byte or strings.ToValidUTF8", ErrValue)
-	}
-	if hasRounded(longIntegers(text), longIntegers(again)) {
+	if again := string(b); again != text && hasRounded(longIntegers(text), longIntegers(again)) {
 		return fmt.Errorf("%w: JSON would round a large integer in an interface; use a field of type int64, or a string", ErrValue)
 	}
 	return nil
