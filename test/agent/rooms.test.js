@@ -4,11 +4,10 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { Sandbox, until } from "../console/harness.js";
 
 /** @param {string} name */
-const repoPath = (name) => fileURLToPath(new URL(`../../${name}`, import.meta.url));
+const repoPath = (name) => `${import.meta.dirname}/../../${name}`;
 
 test("a room outlasts a deployment, and starts again after a crash", async (t) => {
   const sandbox = new Sandbox();

@@ -8,11 +8,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { chromium } from "playwright-core";
 
-const binary = fileURLToPath(new URL("../../bin/berth", import.meta.url));
+const binary = `${import.meta.dirname}/../../bin/berth`;
 const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(BERTH|OTEL)_/.test(name)));
 const timeoutMs = 60_000;
 
@@ -69,7 +68,7 @@ export class Sandbox {
    */
   async fleet(server, ...args) {
     const program = join(this.dir, "fleet");
-    await (this.#fleetBuilt ??= promisify(execFile)("go", ["build", "-o", program, "./fleet"], { cwd: fileURLToPath(new URL(".", import.meta.url)) }));
+    await (this.#fleetBuilt ??= promisify(execFile)("go", ["build", "-o", program, "./fleet"], { cwd: import.meta.dirname }));
     const child = this.#spawn(program, ["-server", server.grpc, ...args]);
     const [result] = await Promise.race([once(child.stdout, "data"), once(child, "exit")]);
     assert.equal(String(result), "ready\n", `fleet ${args.join(" ")} has exited`);

@@ -6,12 +6,11 @@
 
 import { execFileSync } from "node:child_process";
 import { createInterface } from "node:readline";
-import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 import { chromium, errors } from "playwright-core";
 
 const [url, room] = process.argv.slice(2);
-const entryPoints = [fileURLToPath(new URL("client.js", import.meta.url))];
+const entryPoints = [`${import.meta.dirname}/client.js`];
 const bundle = await build({ entryPoints, bundle: true, write: false, globalName: "client" });
 const executablePath = process.env.CHROMIUM ?? execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim();
 const args = ["--disable-gpu", "--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];

@@ -1,24 +1,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { HocuspocusProvider, HocuspocusProviderWebsocket } from "@hocuspocus/provider";
-import WebSocket from "ws";
 
 export const saves = "later";
-
-// As in a browser, an error without a listener is not fatal. The provider relies on that.
-class BrowserSocket extends WebSocket {
-  /** @param {string} url */
-  constructor(url) {
-    super(url);
-    this.on("error", () => {});
-  }
-}
 
 /**
  * Each visit starts with an empty document, so no client can repair a lost edit.
  * @type {import("../users.js").Visit}
  */
 export async function visit(url, user, entry, signal) {
-  const websocketProvider = new HocuspocusProviderWebsocket({ url: `${url}/docs/${user.key}`, WebSocketPolyfill: BrowserSocket });
+  const websocketProvider = new HocuspocusProviderWebsocket({ url: `${url}/docs/${user.key}` });
   const provider = new HocuspocusProvider({ websocketProvider, name: user.key });
   signal.addEventListener("abort", () => {
     provider.destroy();

@@ -5,6 +5,8 @@ import * as Y from "yjs";
 import { load, save } from "../store.js";
 
 const server = new Server({
+  address: "127.0.0.1",
+  quiet: true,
   async onLoadDocument({ documentName, document }) {
     const stored = load(documentName);
     if (stored) Y.applyUpdate(document, stored);
@@ -15,6 +17,5 @@ const server = new Server({
   },
 });
 
-// server.listen does the same, but on all interfaces.
-process.on("SIGTERM", () => server.destroy().then(() => process.exit(0)));
-server.httpServer.listen(Number(process.argv[2]), "127.0.0.1");
+// This also installs the SIGTERM handler that stores the documents.
+await server.listen(Number(process.argv[2]));
