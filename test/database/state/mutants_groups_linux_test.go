@@ -2,7 +2,8 @@ package state
 
 var groupMutants = []mutant{
 	{"own-statements", pg, "options.js", "groupCommit = false", "groupCommit = true"},
-	{"tenant-pool", pg, "options.js", "groupCommit = false", "groupCommit = true"},
+	{"tenant-pool", pg, "parts.js", "groupCommit && driver.grouping ? new GroupedDatabase(database, driver.grouping)",
+		"driver.grouping ? new GroupedDatabase(database, { ...driver.grouping, mayDependOnCaller: () => false })"},
 	{"trigger-requires-higher-epoch", pg, "postgres.js", "stored.epoch < excluded.epoch", "stored.epoch <= excluded.epoch"},
 	{"group-shares", pg, "parts.js", "groupCommit && driver", "false && driver"},
 	{"group-jsonb-column", pg, "postgres_groups.js", "locked.value::json", "locked.value"},

@@ -1,7 +1,7 @@
 package state
 
 var nodeMutants = []mutant{
-	{"hung-statement", pg, "database.js", "connection.close();", "connection.release();"},
+	{"hung-statement", pg, "postgres.js", "client.release(true);", "client.release();"},
 	{"hung-statement", mysql2, "mysql.js", "client.destroy()", "client.release()"},
 	{"hung-statement", pg, "keys.js", "while (queue[0]?.owner.epoch === owner.epoch) ", ""},
 	{"exhausted-pool", pg, "database.js", "(connection) => connection.release()", "() => {}"},
