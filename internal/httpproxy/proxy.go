@@ -60,7 +60,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, in *http.Request) {
 	}
 	x.liftWriteTimeout()
 	defer x.finish()
-	proxy.ServeHTTP(x, in)
+	proxy.ServeHTTP(x, x.withUpload())
 	x.complete = true
 	if x.upgrade != nil {
 		x.serveUpgrade()

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"strings"
 	"testing"
 	"testing/iotest"
 )
@@ -55,7 +57,7 @@ func TestUpload_BlamesClientOnlyForItsOwnErrors(t *testing.T) {
 		{err: other, canceled: true},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
-		u := &upload{ReadCloser: io.NopCloser(iotest.ErrReader(test.err)), ctx: ctx}
+		u := &upload{body: iotest.ErrReader(test.err), ctx: ctx}
 		if test.closed {
 			_ = u.Close()
 		}
@@ -67,6 +69,35 @@ func TestUpload_BlamesClientOnlyForItsOwnErrors(t *testing.T) {
 		if got := u.explain(other); errors.Is(got, ErrBadBody) != test.want {
 			t.Errorf("%+v: got %v", test, got)
 		}
+	}
+}
+
+type closeRecorder struct {
+	io.Reader
+	isClosed bool
+}
+
+func (c *closeRecorder) Close() error {
+	c.isClosed = true
+	return nil
+}
+
+// A server's Close waits for the rest of the body, so a client that stalls would hold up the proxy.
+func TestProxy_LeavesBodyOpen(t *testing.T) {
+	var sent io.Reader
+	transport := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }}
+	proxy := &Proxy{
+		Transport: transport,
+		Rewrite:   func(out *http.Request) { out.URL.Scheme, out.URL.Host, sent = "http", "owner", out.Body },
+		Fail:      func(http.ResponseWriter, *http.Request, error) {},
+	}
+	body := &closeRecorder{Reader: strings.NewReader("figs")}
+	proxy.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", body))
+	if body.isClosed {
+		t.Error("the body is closed")
+	}
+	if late, err := io.ReadAll(sent); err == nil {
+		t.Errorf("a transport's read after the handler: got %q, want an error", late)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"sync/atomic"
 )
@@ -13,9 +14,9 @@ import (
 // start of the body.
 var ErrBadBody = errors.New("the request's body is malformed or incomplete")
 
-// upload is the body of a request.
+// upload is the body of a request, as ReverseProxy and the transport get it.
 type upload struct {
-	io.ReadCloser
+	body                  io.Reader
 	ctx                   context.Context
 	complete, closed, bad atomic.Bool
 }
@@ -24,7 +25,10 @@ func (u *upload) Read(p []byte) (int, error) {
 	if u.complete.Load() {
 		return 0, io.EOF // a transport reads once more, when net/http may have closed the body
 	}
-	n, err := u.ReadCloser.Read(p)
+	if u.closed.Load() {
+		return 0, http.ErrBodyReadAfterClose // a transport's goroutine can outlive the handler
+	}
+	n, err := u.body.Read(p)
 	u.complete.Store(err == io.EOF)
 	if err != nil && err != io.EOF {
 		// net/http has no type for a syntax error, so this excludes what the proxy's own side causes.
@@ -36,9 +40,10 @@ func (u *upload) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// Close leaves the body to the server, whose Close would wait for a client that has stalled.
 func (u *upload) Close() error {
 	u.closed.Store(true)
-	return u.ReadCloser.Close()
+	return nil
 }
 
 // explain adds [ErrBadBody] to a transport's error if it applies. u may be nil.
