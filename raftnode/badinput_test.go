@@ -341,5 +341,6 @@ func TestClose_WithUnidentifiedConnections(t *testing.T) {
 		if took := time.Since(begin); took > 6*time.Second {
 			t.Errorf("closed after %v, want at most 6s", took)
 		}
+		time.Sleep(time.Second) // net/http sleeps for half of that after a request that it has not read whole
 	})
 }

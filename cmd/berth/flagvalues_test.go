@@ -120,7 +120,9 @@ func TestTypedValues_Help(t *testing.T) {
 			cli.AcceptTypedValues(root)
 		}
 		eachCommand(root, func(c *cobra.Command) { text += c.UsageString() })
-		return strings.ReplaceAll(text, " (default [])", "")
+		// The wrappers also spare the help these two additions of pflag, which shift its columns.
+		text = strings.NewReplacer(" (default [])", "", "[=true|false]", "").Replace(text)
+		return strings.Join(strings.Fields(text), " ")
 	}
 	if got, want := help(true), help(false); got != want || !strings.Contains(got, "--timeout duration") {
 		t.Errorf("help:\n%s\nwant:\n%s", got, want)

@@ -175,7 +175,7 @@ func TestTurnConn_SignsInTurn(t *testing.T) {
 	}{
 		"TLS 1.3":        {version: tls.VersionTLS13},
 		"TLS 1.2":        {version: tls.VersionTLS12},
-		"a second hello": {version: tls.VersionTLS13, curves: []tls.CurveID{tls.CurveP384}, retries: true},
+		"a second hello": {version: tls.VersionTLS13, curves: []tls.CurveID{tls.CurveP521}, retries: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -123,7 +123,7 @@ func (l libraries) command(program string, args ...string) *exec.Cmd {
 func (l libraries) checkTypes(t *testing.T) {
 	tsc := abs(t, filepath.Join(repository, ".ci/js/node_modules/.bin/tsc"))
 	for _, cmd := range []*exec.Cmd{
-		l.command(tsc, "--noEmit", "--strict", "--checkJs", "--skipLibCheck", "--target", "es2023", "--module", "nodenext", "carts.js"),
+		l.command(tsc, "--noEmit", "--strict", "--checkJs", "--skipLibCheck", "--target", "es2026", "--module", "nodenext", "carts.js"),
 		l.command(python, "-m", "mypy", "carts.py"),
 	} {
 		if log, err := cmd.CombinedOutput(); err != nil {

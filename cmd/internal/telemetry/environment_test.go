@@ -81,13 +81,13 @@ func abandon(s *Telemetry) {
 func TestStart_InvalidVariables(t *testing.T) {
 	for env, warning := range map[string]string{
 		"RESOURCE_ATTRIBUTES=env=prod,":                          "OTEL_RESOURCE_ATTRIBUTES",
-		"RESOURCE_ATTRIBUTES=a=%zz TRACES_SAMPLER=xray":          "xray",
-		"TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=half":    "half",
-		"EXPORTER_OTLP_TIMEOUT=10s":                              "10s",
+		"RESOURCE_ATTRIBUTES=a=%zz TRACES_SAMPLER=xray":          "unsupported sampler",
+		"TRACES_SAMPLER=traceidratio TRACES_SAMPLER_ARG=half":    "sampler argument",
+		"EXPORTER_OTLP_TIMEOUT=10s":                              "OTEL_EXPORTER_OTLP_TIMEOUT",
 		"EXPORTER_OTLP_HEADERS=token":                            "header",
 		"EXPORTER_OTLP_CERTIFICATE=missing.crt":                  "missing.crt",
-		"EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=sometimes": "sometimes",
-		"METRIC_EXPORT_INTERVAL=-1":                              "-1",
+		"EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=sometimes": "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE",
+		"METRIC_EXPORT_INTERVAL=-1":                              "OTEL_METRIC_EXPORT_INTERVAL",
 		"BSP_MAX_QUEUE_SIZE=-1":                                  "OTEL_BSP_MAX_QUEUE_SIZE",
 		"BSP_MAX_EXPORT_BATCH_SIZE=-1":                           "OTEL_BSP_MAX_EXPORT_BATCH_SIZE",
 		"BSP_SCHEDULE_DELAY=5s":                                  "OTEL_BSP_SCHEDULE_DELAY",

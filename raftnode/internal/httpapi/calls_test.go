@@ -196,7 +196,7 @@ func TestHTTP_ErrorStatusAndReason(t *testing.T) {
 		{"POST", "/v1/cluster:transferLeadership", "", 400, apiv1.ReasonInvalidArgument, "no other voter"},
 		{"GET", "/v1/nothing", "", 404, apiv1.ReasonInvalidArgument, "/v1/nothing"},
 		{"GET", "/v1/placements/file", "", 400, apiv1.ReasonInvalidArgument, "the key is empty"},
-		{"POST", "/v1/placements/file/:place", "", 404, apiv1.ReasonInvalidArgument, ""},
+		{"POST", "/v1/placements/file/:place", "", 405, apiv1.ReasonInvalidArgument, ""},
 		{"POST", "/v1/placements/file/x/:place", "{", 400, apiv1.ReasonInvalidArgument, ""},
 		{"POST", "/v1/placements/file/x/:place", `{"nonsense":1}`, 400, apiv1.ReasonInvalidArgument, "nonsense"},
 		{"POST", "/v1/placements/cart/42/:place", "", 400, apiv1.ReasonNoEligibleMember, "none of the 1 members hosts the kind cart"},
@@ -551,7 +551,7 @@ func TestHTTP_WatchSendsJSONLines(t *testing.T) {
 		cancel()
 		for path, want := range map[string]string{
 			"/v1/placements:watch?sinse=1": "unknown parameter", "/v1/placements:watch?types=NONSENSE": "NONSENSE", "/v1/placements:watch?since=-1": "-1",
-			"/v1/placements:watch?since=123456789": "does not exist yet", "/v1/placements:watch?types=3333": "not a valid value",
+			"/v1/placements:watch?since=123456789": "does not exist yet", "/v1/placements:watch?types=3333": "unknown event type",
 			"/v1/placements:watch?prefix=" + strings.Repeat("x", placement.KeyBytesMax+1): "invalid prefix", "/v1/placements:watch?kind=" + strings.Repeat("x", placement.KindBytesMax+1): "the kind has",
 		} {
 			if got := w.Get(path); got.Status != http.StatusBadRequest || !strings.Contains(string(got.Body), want) || !strings.Contains(string(got.Body), `"reason":"INVALID_ARGUMENT"`) {
