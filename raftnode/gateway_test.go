@@ -50,8 +50,7 @@ func TestLimits_ByteBudget(t *testing.T) {
 			conn := nodetest.DialHTTP(t, c, host)
 			t.Cleanup(func() { _ = conn.Close() })
 			nodetest.SendPartialRequest(t, conn, nodetest.BatchLookupPath, "Content-Length: 4194304", "{")
-			time.Sleep(50 * time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(50 * time.Millisecond)
 		}
 		for range 20 {
 			hog("greedy")

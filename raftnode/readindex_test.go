@@ -134,8 +134,7 @@ func TestReads_PendingIsUnsettled(t *testing.T) {
 			placed <- err
 		}()
 		begun := time.Now()
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		// The error names the pending owner, since when it is pending, and when to retry.
 		told := func(what string, err error) {
 			t.Helper()

@@ -333,8 +333,7 @@ func TestRecorder_FlushesWhenIdle(t *testing.T) {
 		r := NewRecorder(&b, func() int64 { return int64(time.Since(start)) })
 		time.Sleep(time.Second)
 		r.Record(Event{Run: &Run{Format: 1, Scenario: "x"}})
-		time.Sleep(flushInterval)
-		synctest.Wait()
+		synctest.Sleep(flushInterval)
 		if got, want := b.String(), `{"at":1000000000,"run":{"format":1,"scenario":"x","seed":0}}`+"\n"; got != want {
 			t.Errorf("after %v: %q, want %q", flushInterval, got, want)
 		}
@@ -358,8 +357,7 @@ func TestRecorder_InvokeWaitsForWrite(t *testing.T) {
 				returned.Add(1)
 			}()
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if n := returned.Load(); n != 0 {
 			t.Errorf("%d calls of Invoke returned before the write, want 0", n)
 		}
@@ -432,8 +430,7 @@ func TestRecorder_BoundedWhileDiskHangs(t *testing.T) {
 				recorded.Add(1)
 			}
 		}()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		// One full buffer is pending, and another is in the blocked write.
 		if got := recorded.Load() * textBytesMax; got > 2*bufferBytesMax {
 			t.Errorf("%d bytes are buffered, want at most %d", got, 2*bufferBytesMax)

@@ -353,6 +353,5 @@ func want[T comparable](t testing.TB, what string, got, want T) {
 
 // pass lets time pass, and waits for what is due at its end.
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }

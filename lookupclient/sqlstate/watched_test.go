@@ -31,8 +31,7 @@ func TestWatchedRows_Overload(t *testing.T) {
 		if err := check(); err != nil {
 			t.Errorf("with a success between two failures: %v", err)
 		}
-		time.Sleep(probeTimeout)
-		synctest.Wait()
+		synctest.Sleep(probeTimeout)
 		if probes != 1 {
 			t.Errorf("got %d probes, want the checks to share one", probes)
 		}

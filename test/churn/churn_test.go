@@ -93,8 +93,7 @@ func (w *world) countAfter(rounds int) map[string]int {
 	}
 	w.tasks.Wait()
 	w.makeLeader("s1") // a leader holds more than a follower
-	time.Sleep(quietTime)
-	synctest.Wait()
+	synctest.Sleep(quietTime)
 	isLimited := func(name string) bool {
 		return slices.ContainsFunc(limited, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	}

@@ -35,8 +35,7 @@ func TestFollowCgroup(t *testing.T) {
 			}, 64, hclog.NewNullLogger())
 			for i, limit := range []uint64{10 << 30, 20 << 30, 0} {
 				cgroup.Store(limit)
-				time.Sleep(cgroupInterval)
-				synctest.Wait()
+				synctest.Sleep(cgroupInterval)
 				if got := debug.SetMemoryLimit(-1); got != want[i] {
 					t.Errorf("GOMEMLIMIT=%s, cgroup %d: limit %d, want %d", variable, limit, got, want[i])
 				}

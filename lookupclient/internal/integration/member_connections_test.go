@@ -553,14 +553,12 @@ func TestConnections_EndWithCertificate(t *testing.T) {
 		w.check(err)
 		_, err = w.ca.Revoke(certificate.SerialNumber)
 		w.check(err)
-		time.Sleep(2 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Second)
 		if got := m.openTo(follower); got != 0 {
 			t.Errorf("%d connections to a revoked server, want 0", got)
 		}
 
-		time.Sleep(15 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(15 * time.Second)
 		for _, s := range w.c.Servers {
 			if got := m.openTo(s); got != 0 {
 				t.Errorf("%d connections to %s with an expired certificate, want 0", got, s.Name)

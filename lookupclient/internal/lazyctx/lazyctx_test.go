@@ -29,8 +29,7 @@ func TestTimeout(t *testing.T) {
 				}
 				switch want {
 				case context.DeadlineExceeded:
-					time.Sleep(time.Second)
-					synctest.Wait()
+					synctest.Sleep(time.Second)
 				case context.Canceled:
 					c.Close()
 				default:

@@ -301,8 +301,7 @@ func TestPort_HandshakeLimitLeaksNothing(t *testing.T) {
 			}
 			defer c.Close()
 		}
-		time.Sleep(2 * handshakeTimeout)
-		synctest.Wait()
+		synctest.Sleep(2 * handshakeTimeout)
 		if n := len(b.mu.conns); n != 0 {
 			t.Errorf("the port retains %d connections, want 0", n)
 		}

@@ -17,8 +17,7 @@ func TestPool(t *testing.T) {
 			for range 100 {
 				p.Go(func() { time.Sleep(time.Second); finished.Add(1) })
 			}
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 			if p.idle.Load() > idleMax || p.idle.Load() == 0 {
 				t.Errorf("%d goroutines are idle, want 1 to %d", p.idle.Load(), idleMax)
 			}

@@ -181,8 +181,7 @@ func TestEndedCache_Expires(t *testing.T) {
 				t.Fatal("the cache dropped an entry that is in use")
 			}
 		}
-		time.Sleep(endedCacheTTL)
-		synctest.Wait()
+		synctest.Sleep(endedCacheTTL)
 		if len(all.list) != 0 {
 			t.Errorf("%d entries remain after the TTL, want 0", len(all.list))
 		}

@@ -52,8 +52,7 @@ func TestWatchViews_StalledReaders(t *testing.T) {
 		if n := pinned(); n != watchViewsMax {
 			t.Errorf("%d views are pinned, want %d", n, watchViewsMax)
 		}
-		time.Sleep(pinTTL)
-		synctest.Wait()
+		synctest.Sleep(pinTTL)
 		if n := pinned(); n != 0 {
 			t.Errorf("%d views remain after their TTL, want 0", n)
 		}

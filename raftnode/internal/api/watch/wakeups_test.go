@@ -185,8 +185,7 @@ func TestWatch_SleepingWatcherSendsMarks(t *testing.T) {
 		for _, idle := range []time.Duration{0, markInterval / 3, 2 * idleMarkInterval} {
 			time.Sleep(idle)
 			log.commit(placed("a"))
-			time.Sleep(markInterval)
-			synctest.Wait()
+			synctest.Sleep(markInterval)
 			w.check(0, 0)
 		}
 	})

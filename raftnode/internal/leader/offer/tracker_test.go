@@ -258,8 +258,7 @@ func TestReport_DuringCommit(t *testing.T) {
 		gate := make(chan struct{})
 		f.gate = gate
 		f.start(f.ctx, place(1))
-		time.Sleep(Timeout)
-		synctest.Wait()
+		synctest.Sleep(Timeout)
 		f.set(func() { f.gate = nil })
 		time.AfterFunc(time.Second, func() { close(gate) })
 		if o := f.confirm(f.sent[0]); o.Result.Verdict != placement.Done {
@@ -410,8 +409,7 @@ func TestPropose_EndsOffer(t *testing.T) {
 				f.gate = gate
 				p := f.start(f.ctx, place(1))
 				f.do(&fsm.Join{Member: placement.Member{ID: "m2", Address: "h:1", Kinds: []string{"cart"}}})
-				time.Sleep(age)
-				synctest.Wait()
+				synctest.Sleep(age)
 				f.set(func() { f.gate = nil })
 				time.AfterFunc(time.Second, func() { close(gate) })
 				if o := f.Propose(f.ctx, fsm.Command{Body: body})[0]; o.Result.Verdict != placement.Done {
