@@ -271,17 +271,17 @@ func TestHTTP_BatchesAndLists(t *testing.T) {
 	}
 
 	for query, want := range map[string]int{
-		"kind=file&pageSize=1000":                  10,
-		"kind=cart":                                0,
-		"member=m1&phase=SETTLED":                  10,
-		"member=m2":                                0,
-		"phase=PENDING":                            0,
-		"page_size=1000&kind=file":                 10, // both spellings of a field's name
-		"phase=TOMBSTONE":                          0,
-		"prefix=later":                             3,
-		"prefix=b%2Fc":                             1,
-		"prefix=later&kind=cart":                   0,
-		"unsettled=true":                           0,
+		"kind=file&pageSize=1000":  10,
+		"kind=cart":                0,
+		"member=m1&phase=SETTLED":  10,
+		"member=m2":                0,
+		"phase=PENDING":            0,
+		"page_size=1000&kind=file": 10, // both spellings of a field's name
+		"phase=TOMBSTONE":          0,
+		"prefix=later":             3,
+		"prefix=b%2Fc":             1,
+		"prefix=later&kind=cart":   0,
+		"unsettled=true":           0,
 		"kind=file&member=m1&phase=3&pageSize=999": 10,
 	} {
 		a := w.Get("/v1/placements?" + query)
