@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
+	"time"
 )
 
 // An HTTP/2 server adds Content-Length to a short response, even if the response has trailers.
@@ -57,7 +59,7 @@ func TestUpload_BlamesClientOnlyForItsOwnErrors(t *testing.T) {
 		{err: other, canceled: true},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
-		u := &upload{body: iotest.ErrReader(test.err), ctx: ctx}
+		u := newUpload(ctx, iotest.ErrReader(test.err))
 		if test.closed {
 			_ = u.Close()
 		}
@@ -99,6 +101,38 @@ func TestProxy_LeavesBodyOpen(t *testing.T) {
 	if late, err := io.ReadAll(sent); err == nil {
 		t.Errorf("a transport's read after the handler: got %q, want an error", late)
 	}
+}
+
+type roundTripFunc func(*http.Request) (*http.Response, error)
+
+func (f roundTripFunc) RoundTrip(req *http.Request) (*http.Response, error) { return f(req) }
+
+// net/http closes a body whose client still waits for status 100 when the response begins. A transport
+// that reads it later would cut the response on that error.
+func TestProxy_UnwantedBodyCutsNoResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		proxy := &Proxy{
+			Transport: roundTripFunc(func(req *http.Request) (*http.Response, error) {
+				body, owner := io.Pipe()
+				time.AfterFunc(time.Second, func() {
+					_, err := io.ReadAll(req.Body)
+					owner.CloseWithError(err)
+				})
+				time.AfterFunc(2*time.Second, func() {
+					_, _ = io.WriteString(owner, "figs")
+					_ = owner.Close()
+				})
+				return &http.Response{StatusCode: http.StatusOK, ContentLength: -1, Body: body}, nil
+			}),
+			Rewrite: func(*http.Request) {},
+			Fail:    func(_ http.ResponseWriter, _ *http.Request, err error) { t.Error(err) },
+		}
+		w := httptest.NewRecorder()
+		proxy.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/", iotest.ErrReader(http.ErrBodyReadAfterClose)))
+		if got := w.Body.String(); got != "figs" {
+			t.Errorf("got %q, want figs", got)
+		}
+	})
 }
 
 // Middleware that recovers from the proxy's panic must not make a cut response look complete.

@@ -16,9 +16,15 @@ var ErrBadBody = errors.New("the request's body is malformed or incomplete")
 
 // upload is the body of a request, as ReverseProxy and the transport get it.
 type upload struct {
-	body                  io.Reader
-	ctx                   context.Context
-	complete, closed, bad atomic.Bool
+	body io.Reader
+	ctx  context.Context
+	done chan struct{} // closed by Close
+
+	complete, closed, bad, responded atomic.Bool
+}
+
+func newUpload(ctx context.Context, body io.Reader) *upload {
+	return &upload{body: body, ctx: ctx, done: make(chan struct{})}
 }
 
 func (u *upload) Read(p []byte) (int, error) {
@@ -29,6 +35,11 @@ func (u *upload) Read(p []byte) (int, error) {
 		return 0, http.ErrBodyReadAfterClose // a transport's goroutine can outlive the handler
 	}
 	n, err := u.body.Read(p)
+	if err == http.ErrBodyReadAfterClose && u.responded.Load() {
+		// net/http drops the body if its client still waits for status 100 when the response begins.
+		// On an error, the transport would cut that response.
+		<-u.done
+	}
 	u.complete.Store(err == io.EOF)
 	if err != nil && err != io.EOF {
 		// net/http has no type for a syntax error, so this excludes what the proxy's own side causes.
@@ -42,7 +53,9 @@ func (u *upload) Read(p []byte) (int, error) {
 
 // Close leaves the body to the server, whose Close would wait for a client that has stalled.
 func (u *upload) Close() error {
-	u.closed.Store(true)
+	if !u.closed.Swap(true) {
+		close(u.done)
+	}
 	return nil
 }
 
