@@ -15,8 +15,8 @@ import (
 
 var memoryOnPostgres = flag.Bool("memory-on-postgres", false, "TestMemory uses a real database, which takes many minutes")
 
-// A process that has changed a million keys has under 100 MiB more than at its start. The short form
-// takes one class, and just enough keys to exceed that if no copy were dropped.
+// A process that has changed a million keys has kept few of them. The short form takes one class, and
+// just enough keys to exceed the limit if no copy were dropped.
 func TestMemory(t *testing.T) {
 	t.Parallel()
 	keys, classes := 1_000_000, []drivers{pg, psycopg2, asyncpg}
@@ -34,8 +34,12 @@ func TestMemory(t *testing.T) {
 			p := original.script(proctest.New(t), driver, "memory", args...).Start()
 			<-p.Done()
 			grown, err := strconv.Atoi(strings.TrimSpace(p.Log()))
-			if err != nil || grown >= 100 {
-				t.Errorf("got %q, want under 100 MiB", p.Log())
+			limit := 100 // MiB of resident memory
+			if driver == pg {
+				limit = 32 // of the live heap
+			}
+			if err != nil || grown >= limit {
+				t.Errorf("got %q, want under %d MiB", p.Log(), limit)
 			}
 			t.Logf("%d keys have taken %d MiB", keys, grown)
 		})

@@ -1,9 +1,12 @@
 // Usage: node memory.js KEYS DRIVER [URL]
 //
-// Changes each key once, and prints by how many MiB the peak of the resident memory has grown.
+// Changes each key once, and prints by how many MiB the live heap has grown. The resident memory would
+// mostly show V8's room for garbage, which follows the machine's memory and load.
 // Without a URL of PostgreSQL, the pool is one that stores nothing, and so takes a fraction of the time.
 import { EventEmitter } from "node:events";
 import { setImmediate } from "node:timers/promises";
+import v8 from "node:v8";
+import vm from "node:vm";
 import pg from "pg";
 import { State } from "berth-state";
 
@@ -20,7 +23,13 @@ const emptyPool = Object.assign(new EventEmitter(), { totalCount: 0, connect: as
 const pool = url ? new pg.Pool({ connectionString: url, allowExitOnIdle: true }) : emptyPool;
 const carts = await State.open(pool, "cart", { items: /** @type {number[]} */ ([]) });
 
-const before = process.memoryUsage.rss();
+v8.setFlagsFromString("--expose-gc");
+function liveBytes() {
+  vm.runInNewContext("gc()");
+  return process.memoryUsage().heapUsed;
+}
+
+const before = liveBytes();
 let next = 0;
 async function call() {
   while (next < keys) {
@@ -30,4 +39,4 @@ async function call() {
   }
 }
 await Promise.all(Array.from({ length: CALLERS }, call));
-console.log(Math.ceil((process.resourceUsage().maxRSS * 1024 - before) / 2 ** 20));
+console.log(Math.ceil((liveBytes() - before) / 2 ** 20));
