@@ -72,6 +72,9 @@ func (t *terminator) signal(left []proctree.Process, lost bool) {
 		}
 		t.termination = t.chooseTargets(left)
 		t.termination.Skip(t.traps.signaled) // a second SIGTERM would run a trap again
+		if lost && !t.groupTerminated {
+			t.termination.SignalTogether(left)
+		}
 	}
 	t.termination.Signal(left)
 	if !t.reported && slices.ContainsFunc(left, t.termination.Spares) {
