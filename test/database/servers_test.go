@@ -148,15 +148,10 @@ func newMariaDB(socket string) (*server, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	program, err := exec.LookPath("mariadbd")
-	if err != nil {
-		program = "/usr/sbin/mariadbd"
-	}
-	s := &server{stopSignal: syscall.SIGKILL, command: func() *exec.Cmd {
-		return exec.Command(program, "--no-defaults", "--datadir="+dir, "--socket="+socket, "--skip-networking", "--skip-grant-tables",
-			"--user=root", "--character-set-server=latin1", "--innodb-log-file-size=16M", "--innodb-flush-log-at-trx-commit=0", "--max-connections=500")
-	}}
-	return s, nil
+	args := proctest.MySQLCommand(proctest.MariaDB, dir, "--socket="+socket, "--skip-networking", "--skip-grant-tables", "--user=root",
+		"--character-set-server=latin1", "--innodb-log-file-size=16M", "--innodb-flush-log-at-trx-commit=0", "--max-connections=500")
+	command := func() *exec.Cmd { return exec.Command(args[0], args[1:]...) }
+	return &server{stopSignal: syscall.SIGKILL, command: command}, nil
 }
 
 // ping returns nil if a database responds.

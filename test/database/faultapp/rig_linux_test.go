@@ -38,9 +38,10 @@ func startDatabases(t *testing.T) *databases {
 	l := proctest.New(t)
 	d := &databases{mariadb: l.Address(), redis: l.Address()}
 	l.Command("redis", "redis-server", "--bind", "127.0.0.1", "--port", proctest.Port(d.redis), "--save", "").Start()
-	l.Command("mariadb", "/usr/sbin/mariadbd", "--no-defaults", "--datadir="+t.TempDir(), "--socket=socket", "--skip-grant-tables",
+	mariadb := proctest.MySQLCommand(proctest.MariaDB, t.TempDir(), "--socket=socket", "--skip-grant-tables",
 		"--bind-address=127.0.0.1", "--port="+proctest.Port(d.mariadb), "--skip-name-resolve", "--user=root",
-		"--innodb-log-file-size=16M", "--innodb-flush-log-at-trx-commit=0", "--max-connections=500").Start()
+		"--innodb-log-file-size=16M", "--innodb-flush-log-at-trx-commit=0", "--max-connections=500")
+	l.Command("mariadb", mariadb...).Start()
 
 	source := proctest.StartPostgres(t, "max_connections=500")
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

@@ -59,10 +59,11 @@ func startMariaDB(t *testing.T) *database {
 
 	d := &database{socket: filepath.Join(dir, "socket"), user: "root"}
 	d.open(l, "mysql", "root@unix("+d.socket+")/test")
+	command := proctest.MySQLCommand(proctest.MariaDB, dir, "--socket="+d.socket,
+		"--skip-networking", "--skip-grant-tables", "--user=root", "--max-connections=500", "--log-warnings=0",
+		"--innodb-log-file-size=32M", "--innodb-flush-log-at-trx-commit=2")
 	d.start = func() {
-		server := l.Command("mariadb", "/usr/sbin/mariadbd", "--no-defaults", "--datadir="+dir, "--socket="+d.socket,
-			"--skip-networking", "--skip-grant-tables", "--user=root", "--max-connections=500", "--log-warnings=0",
-			"--innodb-log-file-size=32M", "--innodb-flush-log-at-trx-commit=2").Start()
+		server := l.Command("mariadb", command...).Start()
 		d.stop = func() {
 			server.Signal(syscall.SIGTERM)
 			server.Status()
@@ -79,11 +80,9 @@ var mysqld = proctest.RepoPath(".ci/cache/conda/bin/mysqld")
 func startMySQL(t *testing.T) *database {
 	dir := socketDir(t)
 	l := proctest.New(t)
-	command := []string{
-		mysqld, "--no-defaults", "--datadir=" + filepath.Join(dir, "data"), "--user=root", "--log-error-verbosity=1",
+	command := proctest.MySQLCommand(mysqld, dir, "--user=root", "--log-error-verbosity=1",
 		"--skip-log-bin", "--performance-schema=OFF", "--auto-generate-certs=OFF",
-		"--innodb-redo-log-capacity=32M", "--innodb-flush-log-at-trx-commit=2", "--innodb-doublewrite=OFF",
-	}
+		"--innodb-redo-log-capacity=32M", "--innodb-flush-log-at-trx-commit=2", "--innodb-doublewrite=OFF")
 	install := l.Command("install", slices.Concat(command, []string{"--initialize-insecure"})...).Start()
 	<-install.Done() // it is slow on a busy machine
 	if status := install.Status(); status != 0 {
@@ -106,4 +105,18 @@ func (d *database) open(l *proctest.Lab, driver, source string) {
 	l.T.Cleanup(func() { _ = db.Close() })
 	db.SetMaxIdleConns(0) // a restart would break them
 	d.DB = db
+}
+
+// Many tests start a server at the same time. This one is not parallel, because it sets TMPDIR.
+func TestMariaDB_KeepsTemporaryTablesOfOthers(t *testing.T) {
+	shared := socketDir(t)
+	t.Setenv("TMPDIR", shared)
+	table := filepath.Join(shared, "#sql-temptable-1.MAI")
+	if err := os.WriteFile(table, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	startMariaDB(t)
+	if _, err := os.Stat(table); err != nil {
+		t.Errorf("another server's table: %v", err)
+	}
 }

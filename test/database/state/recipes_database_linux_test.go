@@ -138,15 +138,15 @@ func startPgBouncer(t *testing.T, postgres *database) *database {
 func startMariaDBWithGrants(t *testing.T) *database {
 	dir := socketDir(t)
 	l := proctest.New(t)
-	options := []string{"--no-defaults", "--datadir=" + dir, "--innodb-log-file-size=8M", "--innodb-flush-log-at-trx-commit=2"}
-	install := l.Command("install", append([]string{"mariadb-install-db"}, options...)...)
+	options := []string{"--innodb-log-file-size=8M", "--innodb-flush-log-at-trx-commit=2"}
+	install := l.Command("install", proctest.MySQLCommand("mariadb-install-db", dir, options...)...)
 	install.Cmd.Args = append(install.Cmd.Args, "--skip-test-db", "--force", "--auth-root-authentication-method=normal")
 	if status := install.Start().Status(); status != 0 {
 		t.Fatalf("mariadb-install-db has exited with status %d", status)
 	}
 
 	d := &database{socket: filepath.Join(dir, "socket"), user: "root"}
-	server := l.Command("mariadb", append([]string{"/usr/sbin/mariadbd"}, options...)...)
+	server := l.Command("mariadb", proctest.MySQLCommand(proctest.MariaDB, dir, options...)...)
 	server.Cmd.Args = append(server.Cmd.Args, "--socket="+d.socket, "--skip-networking", "--user=root")
 	server.Start()
 	d.open(l, "mysql", "root@unix("+d.socket+")/")
