@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
+	"net/textproto"
 	"os"
 	"strings"
 	"testing"
@@ -133,6 +135,58 @@ func TestProxy_UnwantedBodyCutsNoResponse(t *testing.T) {
 			t.Errorf("got %q, want figs", got)
 		}
 	})
+}
+
+// A server may accept a request first, and read its body later. Its client must be asked for that body,
+// but only once, and not after a rejection.
+func TestProxy_AcceptedRequestKeepsItsBody(t *testing.T) {
+	const now, later = 0, time.Second
+	for name, test := range map[string]struct {
+		status    int
+		readsAt   time.Duration // the response begins in between
+		wantAsked int
+		want      string
+	}{
+		"accepted, read later": {http.StatusAccepted, later, 1, "figs"},
+		"accepted, read now":   {http.StatusAccepted, now, 1, "figs"},
+		"rejected":             {http.StatusForbidden, later, 0, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			received := make(chan string, 1)
+			forwarder := httptest.NewTestServer(t, &Proxy{
+				Transport: roundTripFunc(func(req *http.Request) (*http.Response, error) {
+					time.AfterFunc(test.readsAt, func() {
+						body, _ := io.ReadAll(req.Body)
+						received <- string(body)
+					})
+					time.Sleep(later / 2)
+					body, owner := io.Pipe()
+					time.AfterFunc(time.Minute, func() { _ = owner.Close() })
+					return &http.Response{StatusCode: test.status, ContentLength: -1, Body: body}, nil
+				}),
+				Rewrite: func(*http.Request) {},
+				Fail:    func(_ http.ResponseWriter, _ *http.Request, err error) { t.Error(err) },
+			})
+			client := forwarder.Client()
+			client.Transport.(*http.Transport).ExpectContinueTimeout = time.Hour
+
+			asked := 0
+			ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
+				Got1xxResponse: func(int, textproto.MIMEHeader) error { asked++; return nil },
+			})
+			req, _ := http.NewRequestWithContext(ctx, http.MethodPut, forwarder.URL, strings.NewReader("figs"))
+			req.Header.Set("Expect", "100-continue")
+			resp, err := client.Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _ = io.Copy(io.Discard, resp.Body)
+			_ = resp.Body.Close()
+			if got := <-received; got != test.want || asked != test.wantAsked {
+				t.Errorf("%s: got %q, and status 100 %d times; want %q and %d", name, got, asked, test.want, test.wantAsked)
+			}
+		})
+	}
 }
 
 // Middleware that recovers from the proxy's panic must not make a cut response look complete.

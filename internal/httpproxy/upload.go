@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"sync"
 	"sync/atomic"
 )
 
@@ -19,6 +20,8 @@ type upload struct {
 	body io.Reader
 	ctx  context.Context
 	done chan struct{} // closed by Close
+
+	asked sync.Once // for the body, with status 100: some clients would send it twice
 
 	complete, closed, bad, responded atomic.Bool
 }
@@ -34,6 +37,7 @@ func (u *upload) Read(p []byte) (int, error) {
 	if u.closed.Load() {
 		return 0, http.ErrBodyReadAfterClose // a transport's goroutine can outlive the handler
 	}
+	u.asked.Do(func() {}) // a read makes net/http ask
 	n, err := u.body.Read(p)
 	if err == http.ErrBodyReadAfterClose && u.responded.Load() {
 		// net/http drops the body if its client still waits for status 100 when the response begins.
