@@ -75,6 +75,7 @@ const (
 	statFlags   = 6
 	statThreads = 17
 	statStart   = 19
+	statBlocked = 29 // by the main thread
 	statIgnored = 30
 	statCaught  = 31
 )
@@ -117,6 +118,20 @@ func parseProcess(pid int) (p Process, ok bool) {
 func parseSignalSet(field string) signalSet {
 	mask, _ := strconv.ParseUint(field, 10, 64)
 	return signalSet(mask)
+}
+
+// signalSuspended is like [Process.Signal], and reaches the same thread as if p were running.
+//
+// Linux gives a signal to the main thread if that can take it, but in a suspended process to whichever
+// thread resumes first. Python would then not run its handler for as long as its main thread waits.
+func (p Process) signalSuspended(sig syscall.Signal) {
+	fields := readStat(p.pid)
+	mainThreadRuns := fields != nil && procIsOwn() && fields[statState] != "Z"
+	if mainThreadRuns && !parseSignalSet(fields[statBlocked]).has(sig) {
+		_ = unix.Tgkill(p.pid, p.pid, sig)
+	} else {
+		p.Signal(sig)
+	}
 }
 
 // lastPID returns the pid that the system has assigned most recently, or 0 if that is unknown.

@@ -27,6 +27,8 @@ func startedAfter(Process, time.Time) bool { return false }
 
 func startWithSuspendBlocked(cmd *exec.Cmd) error { return cmd.Start() }
 
+func (p Process) signalSuspended(sig syscall.Signal) { p.Signal(sig) }
+
 // Servers returns nil, because it needs Linux.
 func Servers(net.Addr) []int { return nil }
 

@@ -73,9 +73,14 @@ func (t *Termination) Spares(p Process) bool { return !t.isTarget(p) && t.isNew(
 // Signal sends SIGTERM to the targets in list that have not had it. It resumes all suspended
 // processes in list, so that they can exit.
 func (t *Termination) Signal(list []Process) {
-	for _, p := range t.due(list) {
+	due := slices.DeleteFunc(slices.Clone(list), func(p Process) bool { return !t.isDue(p) })
+	for _, p := range due {
 		t.sent[p.ID] = true
-		p.Signal(syscall.SIGTERM)
+		if p.Idle {
+			p.signalSuspended(syscall.SIGTERM)
+		} else {
+			p.Signal(syscall.SIGTERM)
+		}
 	}
 	for _, p := range list {
 		if p.Idle {
@@ -87,14 +92,16 @@ func (t *Termination) Signal(list []Process) {
 // SignalTogether is like Signal, but no target runs until all have their SIGTERM. Otherwise a pipeline's
 // reader could take its writer's death for the end of the data, before its own signal arrives.
 func (t *Termination) SignalTogether(list []Process) {
-	due := t.due(list)
-	SignalAll(due, syscall.SIGSTOP)
+	list = slices.Clone(list)
+	for i, p := range list {
+		if t.isDue(p) {
+			p.Signal(syscall.SIGSTOP)
+			list[i].Idle = true
+		}
+	}
+	slices.Reverse(list) // a parent that resumed first could see its child suspended
 	t.Signal(list)
-	slices.Reverse(due) // a parent that resumed first could see its child suspended
-	SignalAll(due, syscall.SIGCONT)
 }
 
-// due returns the targets in list that lack their SIGTERM.
-func (t *Termination) due(list []Process) []Process {
-	return slices.DeleteFunc(slices.Clone(list), func(p Process) bool { return t.sent[p.ID] || !t.isTarget(p) })
-}
+// isDue reports whether p is a target that lacks its SIGTERM.
+func (t *Termination) isDue(p Process) bool { return !t.sent[p.ID] && t.isTarget(p) }
