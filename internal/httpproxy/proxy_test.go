@@ -189,6 +189,41 @@ func TestProxy_AcceptedRequestKeepsItsBody(t *testing.T) {
 	}
 }
 
+// HAProxy cuts an upload if status 100 and the response arrive together. A body that is cut after its
+// first read must still end with its error.
+func TestProxy_AcceptanceFollowsStartOfBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sent io.Reader
+		proxy := &Proxy{
+			Transport: roundTripFunc(func(req *http.Request) (*http.Response, error) {
+				sent = req.Body
+				body, owner := io.Pipe()
+				time.AfterFunc(time.Minute, func() { _ = owner.Close() })
+				return &http.Response{StatusCode: http.StatusAccepted, ContentLength: -1, Body: body}, nil
+			}),
+			Rewrite: func(*http.Request) {},
+			Fail:    func(_ http.ResponseWriter, _ *http.Request, err error) { t.Error(err) },
+		}
+		body, client := io.Pipe()
+		req := httptest.NewRequest(http.MethodPut, "/", iotest.DataErrReader(body))
+		req.Header.Set("Expect", "100-continue")
+		w := httptest.NewRecorder()
+		go proxy.ServeHTTP(w, req)
+		defer time.Sleep(time.Hour)
+
+		synctest.Wait()
+		if w.Flushed {
+			t.Fatal("the response has begun before the body")
+		}
+		_, _ = io.WriteString(client, "fi")
+		_ = client.CloseWithError(io.ErrUnexpectedEOF)
+		synctest.Wait()
+		if got, err := io.ReadAll(sent); !w.Flushed || string(got) != "fi" || err != io.ErrUnexpectedEOF {
+			t.Errorf("got %q, %v, response %t; want fi, an unexpected EOF and a response", got, err, w.Flushed)
+		}
+	})
+}
+
 // Middleware that recovers from the proxy's panic must not make a cut response look complete.
 func TestProxy_CutResponseBehindRecovery(t *testing.T) {
 	t.Parallel()

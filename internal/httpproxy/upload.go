@@ -1,6 +1,7 @@
 package httpproxy
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,13 +16,17 @@ import (
 // start of the body.
 var ErrBadBody = errors.New("the request's body is malformed or incomplete")
 
+// startBytesMax limits the first read of [upload.askForBody].
+const startBytesMax = 4 << 10
+
 // upload is the body of a request, as ReverseProxy and the transport get it.
 type upload struct {
 	body io.Reader
 	ctx  context.Context
 	done chan struct{} // closed by Close
 
-	asked sync.Once // for the body, with status 100: some clients would send it twice
+	expectsContinue bool // the client waits for status 100
+	asked           sync.Once
 
 	complete, closed, bad, responded atomic.Bool
 }
@@ -37,7 +42,7 @@ func (u *upload) Read(p []byte) (int, error) {
 	if u.closed.Load() {
 		return 0, http.ErrBodyReadAfterClose // a transport's goroutine can outlive the handler
 	}
-	u.asked.Do(func() {}) // a read makes net/http ask
+	u.askForBody()
 	n, err := u.body.Read(p)
 	if err == http.ErrBodyReadAfterClose && u.responded.Load() {
 		// net/http drops the body if its client still waits for status 100 when the response begins.
@@ -54,6 +59,28 @@ func (u *upload) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
+
+// askForBody waits for the first bytes of a client that expects status 100, which net/http sends on a read.
+//
+// Without a read before the response, net/http drops the body. Sending only the status is not enough:
+// HAProxy cuts the upload if that arrives together with the response.
+func (u *upload) askForBody() {
+	if !u.expectsContinue {
+		return
+	}
+	u.asked.Do(func() {
+		start := make([]byte, startBytesMax)
+		n, err := u.body.Read(start)
+		if err != nil {
+			u.body = failedReader{err} // net/http reports a cut body only once
+		}
+		u.body = io.MultiReader(bytes.NewReader(start[:n]), u.body)
+	})
+}
+
+type failedReader struct{ err error }
+
+func (r failedReader) Read([]byte) (int, error) { return 0, r.err }
 
 // Close leaves the body to the server, whose Close would wait for a client that has stalled.
 func (u *upload) Close() error {
