@@ -48,6 +48,9 @@ func (l *memberLoop) stopSome(x *leaveOp) {
 func (l *memberLoop) leaveStep() bool {
 	l.stopSome(l.leave)
 	n := l.table.counts()
+	if n.activations == 0 && n.reports == 0 {
+		l.leave.hasReleasedAll = true
+	}
 	canceled := l.leave.ctx.Err() != nil
 	unfinished := l.state.isJoined() || n.orphans > 0
 	switch {
@@ -103,6 +106,10 @@ type leaveOp struct {
 	queue      []*Activation        // activations that Leave has yet to stop
 	more       bool                 // the loop should stop more of them without waiting for an event
 	unreleased []placement.Identity // identities that were not released when the lease expired
+
+	// hasReleasedAll indicates that the cluster has acknowledged the end of every activation. None can start
+	// any more, so later reports only turn down late orders and requests, and need no response.
+	hasReleasedAll bool
 }
 
 func (x *leaveOp) finish(err error) {
