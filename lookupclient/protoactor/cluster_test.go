@@ -153,8 +153,10 @@ func (s *scripts) testExample(t *testing.T) {
 	cmd := exec.Command("go", "run", fmt.Sprint("-race=", underrace.On), "./example", "-servers", strings.Join(s.servers.Servers, ","))
 	out, err := cmd.CombinedOutput()
 	m := regexp.MustCompile(`(?s)visits = 1 on (\S+) .*visits = 2 on (\S+) `).FindStringSubmatch(string(out))
-	// Gossip may dial a member in the instant between the end of its connection and its removal.
-	logged := regexp.MustCompile(`(?m)^.*EndpointWriter failed to (connect|create|receive).*$`).ReplaceAllString(string(out), "")
+	// Gossip may dial a member in the instant between the end of its connection and its removal. protoactor-go
+	// logs each attempt, and finally that the adapter has already closed the abandoned connection.
+	failedDial := regexp.MustCompile(`(?m)^.*EndpointWriter (failed to (connect|create|send connect|receive)|error when closing the client conn).*$`)
+	logged := failedDial.ReplaceAllString(string(out), "")
 	if err != nil || m == nil || m[1] == m[2] || strings.Contains(logged, "ERROR") {
 		t.Errorf("%v:\n%s", err, out)
 	}
