@@ -108,7 +108,7 @@ type leaveOp struct {
 	unreleased []placement.Identity // identities that were not released when the lease expired
 
 	// hasReleasedAll indicates that the cluster has acknowledged the end of every activation. None can start
-	// any more, so later reports only turn down late orders and requests, and need no response.
+	// any more, so later reports only reject late orders and requests, and need no response.
 	hasReleasedAll bool
 }
 
