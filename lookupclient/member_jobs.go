@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
-	"github.com/berth/berth/lookupclient/jobs"
 )
 
 // This file has what the jobs of all keys of a member share.

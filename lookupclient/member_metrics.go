@@ -9,7 +9,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/berth/berth/internal/busiest"
-	"github.com/berth/berth/lookupclient/jobs"
+	"github.com/berth/berth/internal/jobs"
 )
 
 // kindMetrics records the metrics of one kind on one member. A nil *kindMetrics records nothing.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/berth/berth/lookupclient/jobs"
+	"github.com/berth/berth/internal/jobs"
 )
 
 // This file keeps the header of a row in memory. docs/internals/jobs.md has its format.

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
-	"github.com/berth/berth/lookupclient/jobs"
 )
 
 // This file is the receiver's side of messages. [jobs.Header.Receive] has the rules for receipts.

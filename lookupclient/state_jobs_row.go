@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
-	"github.com/berth/berth/lookupclient/jobs"
 )
 
 // This file stores the header of an activation's row, and keeps the alarm and the runner in step with it.

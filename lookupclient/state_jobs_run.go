@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"runtime/debug"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
-	"github.com/berth/berth/lookupclient/jobs"
 )
 
 // This file makes one attempt of a job: it calls the handler, and commits the result.

@@ -13,8 +13,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient/internal/roundtrip"
-	"github.com/berth/berth/lookupclient/jobs"
 	"github.com/berth/berth/placement"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
-	"github.com/berth/berth/lookupclient/jobs"
 	"github.com/berth/berth/placement"
 )
 

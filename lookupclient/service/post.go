@@ -5,9 +5,9 @@ import (
 	"maps"
 	"net/http"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
-	"github.com/berth/berth/lookupclient/jobs"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/placement"
 )

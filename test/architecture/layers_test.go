@@ -13,7 +13,7 @@ var layers = []string{
 	"lookupclient/apiv1", "internal", "placement/placementtest",
 	"raftnode/internal/worker", "raftnode/internal/port", "raftnode/internal/consensus", "raftnode/internal/leader",
 	"raftnode/internal/peers", "raftnode/internal/api", "raftnode/internal/httpapi", "raftnode",
-	"lookupclient/jobs", "lookupclient/internal", "lookupclient",
+	"lookupclient/internal", "lookupclient",
 	"raftnode/raftnodetest", "raftnode/internal/consensus/grouptest", "raftnode/internal/nodetest", "lookupclient/lookuptest",
 	"lookupclient/service/servicetest",
 	"internal/proctest", "jepsen-lite", "cmd", "test",
@@ -30,7 +30,6 @@ var forbidden = map[string][]string{
 	"raftnode/lease":        serverLayers,
 	"lookupclient/apiv1":    serverLayers,
 	"internal":              serverLayers,
-	"lookupclient/jobs":     serverLayers,
 	"lookupclient/internal": serverLayers,
 	"lookupclient":          serverLayers,
 }

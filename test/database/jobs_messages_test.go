@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/jobs"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/lookupclient/service/servicetest"
 	"github.com/berth/berth/placement"

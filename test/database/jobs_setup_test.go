@@ -17,9 +17,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
-	"github.com/berth/berth/lookupclient/jobs"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/lookupclient/service/servicetest"

@@ -16,8 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/jobs"
 	"github.com/berth/berth/lookupclient/sqlstate"
 	"github.com/berth/berth/placement"
 )

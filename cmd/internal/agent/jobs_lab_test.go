@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
-	"github.com/berth/berth/lookupclient/jobs"
+	"github.com/berth/berth/internal/jobs"
 )
 
 var jobsState = link.Hello{Kind: "doc", Table: docState.Table, TableID: docState.TableID, HasJobs: true, Jobs: []string{"work"}}

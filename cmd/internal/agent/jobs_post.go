@@ -8,8 +8,8 @@ import (
 	"net/http"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/jobs"
 	"github.com/berth/berth/placement"
 )
 

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
-	"github.com/berth/berth/lookupclient/jobs"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/placement"
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/berth/berth/cmd/internal/agent/link"
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/jobs"
 	"github.com/berth/berth/placement"
 )
 

@@ -8,8 +8,8 @@ type jobRule struct{ name, about, test, file, text, with string }
 // jobMutants returns the mutants that break the rules in docs/internals/jobs.md.
 func jobMutants() []Mutant {
 	return slices.Concat(
-		mutantsOf("lookupclient/jobs", "progress", runnerRules),
-		mutantsOf("lookupclient/jobs", "requests", messageRules),
+		mutantsOf("internal/jobs", "progress", runnerRules),
+		mutantsOf("internal/jobs", "requests", messageRules),
 		mutantsOf("cmd/internal/agent", "requests", agentJobRules),
 	)
 }

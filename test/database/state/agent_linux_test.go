@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/internal/proctest"
-	"github.com/berth/berth/lookupclient/jobs"
 )
 
 // This file plays the agent's end of each link. The agent's own tests check the real one.

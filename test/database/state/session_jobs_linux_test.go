@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/internal/proctest"
-	"github.com/berth/berth/lookupclient/jobs"
 )
 
 // This file lets a row play the runner of jobs and messages, and the job "work".

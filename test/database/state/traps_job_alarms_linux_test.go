@@ -1,6 +1,6 @@
 package state
 
-import "github.com/berth/berth/lookupclient/jobs"
+import "github.com/berth/berth/internal/jobs"
 
 // jobAlarmTraps check that a stored entry always has an alarm.
 var jobAlarmTraps = []trap{

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/berth/berth/lookupclient/jobs"
+	"github.com/berth/berth/internal/jobs"
 )
 
 // keyTraps check the second argument of a change, and its limits.

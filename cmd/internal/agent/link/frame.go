@@ -7,7 +7,7 @@
 package link
 
 import (
-	"github.com/berth/berth/lookupclient/jobs"
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/placement"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/lookupclient/jobs"
+	"github.com/berth/berth/internal/jobs"
 )
 
 // This file passes the calls for jobs and messages to the State that has them.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/berth/berth/lookupclient/jobs"
+	"github.com/berth/berth/internal/jobs"
 )
 
 const (

@@ -1,5 +1,5 @@
-// Package jobs decides when the durable jobs of a key run, and delivers its messages. Applications do not
-// use it directly: package sqlstate has their API in Go, and berth-state has it in Node.js and Python.
+// Package jobs decides when the durable jobs of a key run, and delivers its messages. Go services and the
+// agent share it. Applications reach it through package sqlstate in Go, and through berth-state in Node.js and Python.
 // docs/internals/jobs.md has the design.
 //
 // The key's row is the only record of its jobs. Its [Header] lists them, and commits with the value.
