@@ -74,6 +74,11 @@ type Activation struct {
 	// mayHaveDeadline indicates that the kind's State has loaded a value. It does not change after
 	// Kind.Activate.
 	mayHaveDeadline bool
+	// hasRunBesideTurns indicates that the activation has had a job, or a handler in State.Watch.
+	hasRunBesideTurns atomic.Bool
+	// nestedBatch is the call from a serial identity that is inside State.Batch, or nil. There is at most one,
+	// because no request starts before that call has returned.
+	nestedBatch atomic.Pointer[request]
 
 	// Owned by the member's loop.
 	stopRequested bool          // a stop was requested, possibly before it became active

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/placement"
+	"github.com/berth/berth/lookupclient/internal/alarms"
 )
 
 // WakeBy makes the cluster call [Kind.Alarm] at t, even if the identity is no longer active by then.
@@ -78,7 +78,7 @@ func (a *Activation) setAlarm(ctx context.Context, t time.Time) (version uint64,
 	if a.state() == stateStarting {
 		return 0, a.alarmError(apiv1.ReasonInvalidArgument, errors.New("the identity is still being activated"))
 	}
-	atMs, err := alarmMillis(t)
+	atMs, err := alarms.Millis(t)
 	if err != nil {
 		return 0, a.alarmError(apiv1.ReasonInvalidArgument, err)
 	}
@@ -108,15 +108,6 @@ func (a *Activation) alarmTimeoutError(ctx context.Context) error {
 	return e
 }
 
-// alarmMillis returns t in Unix milliseconds. It rounds up, so that t has passed at the alarm.
-func alarmMillis(t time.Time) (int64, error) {
-	atMs := t.Add(time.Millisecond - 1).UnixMilli()
-	if time.UnixMilli(atMs).Sub(t).Abs() >= time.Millisecond {
-		return 0, fmt.Errorf("invalid time %v: it overflows Unix milliseconds", t)
-	}
-	return atMs, placement.ValidateAlarmTime(atMs, time.Now().UnixMilli())
-}
-
 // callAlarm calls Kind.Alarm, and returns its result in Unix milliseconds, or zero.
 func (a *Activation) callAlarm(ctx context.Context) (nextMs int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, a.kind.AlarmTimeout)
@@ -134,5 +125,5 @@ func (a *Activation) nextAlarmMillis(deadline time.Time) (int64, error) {
 	if err != nil || next.IsZero() {
 		return 0, err
 	}
-	return alarmMillis(next)
+	return alarms.Millis(next)
 }

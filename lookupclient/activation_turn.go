@@ -331,14 +331,15 @@ func (a *Activation) unpark(r *request) {
 }
 
 // markReady gives the next turns to the requests whose changes have just run, in that order.
-func (a *Activation) markReady(requests []*request) {
+func (a *Activation) markReady(turns []*heldTurn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.gate.calls.first == nil {
 		return
 	}
 	last := a.gate.lastReady()
-	for _, r := range requests {
+	for _, t := range turns {
+		r := (*request)(t)
 		// The request that has run the batch does not wait, and neither does one that has returned.
 		if isWaiting := r.turn != nil; isWaiting && !r.isReady {
 			r.isReady = true
@@ -366,13 +367,9 @@ func (g *requestGate) acting() *request {
 // waitingTurns returns the turns of other identities that cannot end before the turn of r does.
 func (r *request) waitingTurns() []uint64 {
 	turns := routing.Turns(r.Parent)
-	cell := r.activation.cell
-	if cell == nil {
-		return turns
-	}
 	// A call that is inside Batch waits for r too. It has started, so it cannot be rejected. Its
 	// callers count as those of r instead, so that a cycle ends by rejecting the call that r makes.
-	if nested := cell.nestedCall(); nested != nil && nested != r {
+	if nested := r.activation.nestedBatch.Load(); nested != nil && nested != r {
 		return slices.Concat(turns, routing.Turns(nested.Parent))
 	}
 	return turns

@@ -27,7 +27,7 @@ func TestTurn_Transitions(t *testing.T) {
 		"finish":       (*Activation).finish,
 		"yieldToReady": (*Activation).yieldToReady,
 		"yield":        func(a *Activation, r *request) { a.yieldTurn(r) },
-		"markReady":    func(a *Activation, r *request) { a.markReady([]*request{r}) },
+		"markReady":    func(a *Activation, r *request) { a.markReady([]*heldTurn{(*heldTurn)(r)}) },
 		"stop":         func(a *Activation, _ *request) { a.closeGate(ErrStopped) },
 	}
 	for _, tt := range []struct{ steps, want string }{

@@ -2,7 +2,6 @@ package lookupclient
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/berth/berth/internal/jobs"
@@ -11,12 +10,8 @@ import (
 
 // This file has what the jobs of all keys of a member share.
 
-const (
-	// jobDrainTime is how long Leave lets running jobs finish.
-	jobDrainTime = 9500 * time.Millisecond
-	// keptResultTime is how long a result whose commit has failed spares its job another call of the handler.
-	keptResultTime = 10 * time.Minute
-)
+// jobDrainTime is how long Leave lets running jobs finish.
+const jobDrainTime = 9500 * time.Millisecond
 
 func init() {
 	jobhook.SetNextRow = func(state any, next jobhook.NextRow) { state.(anyState).setNextRow(next) }
@@ -26,7 +21,7 @@ func init() {
 		return c.hasJobs()
 	}
 	jobhook.Receive = func(ctx context.Context, a any, d jobs.Delivery) (jobs.Ack, error) {
-		return receiveDelivery(ctx, a.(*Activation), d)
+		return a.(*Activation).receive(ctx, d)
 	}
 }
 
@@ -46,7 +41,6 @@ type memberJobs struct {
 	m       *Member
 	runner  *jobs.Runner
 	canSend bool
-	results keptResults
 }
 
 // newMemberJobs returns nil if no kind has jobs.
@@ -81,23 +75,6 @@ func (x *memberJobs) observe(a jobs.Attempt) {
 	attributes = append(attributes, "attempt", a.Number, "next", a.Next, "error", a.Err, "more", suppressed)
 	go x.m.client.loggerOrDefault().Warn(message, attributes...) // the runner must not wait for a slow logger
 }
-
-// keptResults has the results whose commit has failed, by token. They outlast their activations, because a
-// write with an unknown outcome stops those.
-type keptResults struct{ byToken sync.Map }
-
-func (k *keptResults) add(token string, result any) {
-	k.byToken.Store(token, result)
-	time.AfterFunc(keptResultTime, func() { k.remove(token) })
-}
-
-// get returns nil if there is no result.
-func (k *keptResults) get(token string) any {
-	result, _ := k.byToken.Load(token)
-	return result
-}
-
-func (k *keptResults) remove(token string) { k.byToken.Delete(token) }
 
 // jobDrain is the part of a linger in which running jobs finish. The member's loop owns it.
 type jobDrain struct {

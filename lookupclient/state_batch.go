@@ -51,45 +51,37 @@ func (s *State[T]) batch(ctx context.Context, a *Activation, change rowEdit[T]) 
 	if err != nil {
 		return zero, err
 	}
-	r, inTurn := a.turnOf(ctx)
+	turn, inTurn := cell.host.turnOf(ctx)
 	if !inTurn || cell.writing.Load() {
 		return zero, outsideTurnError(a)
 	}
-	if r == nil {
+	if turn == nil {
 		return s.update(ctx, a, change)
 	}
-	return cell.runInBatch(ctx, r, change)
+	return cell.runInBatch(ctx, turn, change)
 }
 
-// runInBatch queues the change of r, which has the turn, and returns its result in the turn in which
-// r continues. If no other request has run the change by the time r has the turn, r runs the batch.
-func (c *stateCell[T]) runInBatch(ctx context.Context, r *request, change rowEdit[T]) (zero T, _ error) {
-	a := r.activation
-	yields := !a.keepsTurn(r)
-	if r.isNested() {
-		yields = false // a waiting request may call the caller of r, which would be a cycle
-		c.nested.Store(r)
-		defer c.nested.CompareAndSwap(r, nil)
-	}
-	r.timeout.pause()
-	defer r.timeout.resume(yields)
-
+// runInBatch queues the change of the handler that has the turn, and returns its result in the turn in which that
+// handler continues. If no other request has run the change by the time the handler has the turn again, the handler
+// runs the batch itself.
+func (c *stateCell[T]) runInBatch(ctx context.Context, turn *heldTurn, change rowEdit[T]) (zero T, _ error) {
 	// The change must not run yet. An Update could come before its write, or an alarm after its WakeBy.
-	own := &batchedChange[T]{request: r, apply: change, queuedAt: time.Now(), done: make(chan struct{})}
+	own := &batchedChange[T]{turn: turn, apply: change, queuedAt: time.Now(), done: make(chan struct{})}
 	c.pending.push(own)
 	defer c.pending.remove(own) // Write may panic in an earlier batch
-	mayWrite := !yields || a.yieldTurn(r)
-	for mayWrite && !own.isDone() {
-		mayWrite = c.runBatch(ctx, r)
+	isDone := turn.share(func(mayWrite bool) bool {
+		for mayWrite && !own.isDone() {
+			mayWrite = c.runBatch(ctx, turn)
+		}
+		if !mayWrite && c.pending.remove(own) {
+			return false
+		}
+		<-own.done
+		return true
+	})
+	if !isDone {
+		return zero, outsideTurnError(c.activation)
 	}
-	if !mayWrite && c.pending.remove(own) {
-		return zero, outsideTurnError(a)
-	}
-	<-own.done
-	if !yields { // its change was the last, whereas a request that yields runs its own first
-		a.yieldToReady(r)
-	}
-	a.extendStop(r)
 	if own.panicked != nil {
 		panic(own.panicked)
 	}
@@ -98,7 +90,7 @@ func (c *stateCell[T]) runInBatch(ctx context.Context, r *request, change rowEdi
 
 // batchedChange is one call of Batch.
 type batchedChange[T any] struct {
-	request  *request
+	turn     *heldTurn // of the caller
 	apply    rowEdit[T]
 	queuedAt time.Time
 

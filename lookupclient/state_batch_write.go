@@ -18,7 +18,7 @@ const batchBytesMax = 32 << 20
 type batch[T any] struct {
 	cell       *stateCell[T]
 	activation *Activation
-	runner     *request // has the turn
+	runner     *heldTurn // has the turn
 
 	// changes wait for the write. The first has succeeded, and all others have seen its result.
 	changes []*batchedChange[T]
@@ -31,22 +31,21 @@ type batch[T any] struct {
 
 // runBatch finishes some pending changes in the turn of runner, and gives their requests the next
 // turns. It reports false if another write is in progress.
-func (c *stateCell[T]) runBatch(ctx context.Context, runner *request) bool {
+func (c *stateCell[T]) runBatch(ctx context.Context, runner *heldTurn) bool {
 	if !c.writing.CompareAndSwap(false, true) {
 		return false
 	}
 	defer c.writing.Store(false)
-	a := runner.activation
-	var requests []*request
-	defer func() { a.markReady(requests) }() // also if Write panics
-	b := &batch[T]{cell: c, activation: a, runner: runner}
+	var callers []*heldTurn
+	defer func() { runner.passOn(callers) }() // also if Write panics
+	b := &batch[T]{cell: c, activation: c.activation, runner: runner}
 	defer b.abandon()
-	for range a.kind.MaxQueued {
+	for range c.kind.batchSizeMax {
 		change, isLast := c.pending.pop()
 		if change == nil {
 			break
 		}
-		requests = append(requests, change.request)
+		callers = append(callers, change.turn)
 		b.running = change
 		mayContinue := b.add(ctx, change, isLast)
 		b.running = nil
@@ -61,7 +60,7 @@ func (c *stateCell[T]) runBatch(ctx context.Context, runner *request) bool {
 // add runs a change, and reports whether more may share its write.
 func (b *batch[T]) add(ctx context.Context, c *batchedChange[T], isLast bool) bool {
 	before, err := b.latest()
-	if timeout := b.activation.kind.QueueTimeout; err == nil && time.Since(c.queuedAt) > timeout {
+	if timeout := b.cell.kind.queueTimeout; err == nil && time.Since(c.queuedAt) > timeout {
 		err = fmt.Errorf("the change waited for %v", timeout)
 	}
 	if err != nil {
@@ -124,31 +123,26 @@ func (b *batch[T]) latestHeader() *header {
 func (b *batch[T]) call(c *batchedChange[T], v *T) {
 	defer func() {
 		if c.panicked = recover(); c.panicked != nil { // the repeated panic lacks this stack
-			a := b.activation
-			a.host().logger().Error("change panicked",
-				"identity", a.Identity.String(), "error", c.panicked, stackKey, string(debug.Stack()))
+			b.cell.kind.logger().Error("change panicked",
+				"identity", b.activation.Identity.String(), "error", c.panicked, stackKey, string(debug.Stack()))
 			c.err = errChangeNoReturn
 		}
 	}()
-	timeout := startHandlerTimer(c.request)
-	defer timeout.stop()
-	b.runner.actsFor.Store(c.request)
-	defer b.runner.actsFor.Store(nil)
-	c.header, c.err = c.apply(v, b.latestHeader())
+	b.runner.actFor(c.turn, func() { c.header, c.err = c.apply(v, b.latestHeader()) })
 }
 
 // preview returns the value that a write would keep, so that each change gets the value that it would
 // get from Update. ok is false if only a write can tell.
 func (b *batch[T]) preview(c *batchedChange[T], after T) (kept T, size int, ok bool) {
-	timeout := startHandlerTimer(c.request) // the application's JSON methods run in the turn
-	defer timeout.stop()
-	defer func() { _ = recover() }() // the write repeats a panic of those
-	state := b.cell.state
-	stored, size, err := state.store().Preview(after)
-	if err != nil {
-		return kept, 0, false
-	}
-	return state.valueToKeep(b.activation, after, stored), size, true
+	defer func() { _ = recover() }() // the write repeats a panic of the application's JSON methods
+	b.runner.actFor(c.turn, func() {
+		state := b.cell.state
+		stored, storedSize, err := state.store().Preview(after)
+		if err == nil {
+			kept, size, ok = state.valueToKeep(b.activation, after, stored), storedSize, true
+		}
+	})
+	return kept, size, ok
 }
 
 // write stores the result of the changes so far, if there are any, and finishes them.
@@ -158,7 +152,7 @@ func (b *batch[T]) write(ctx context.Context) (err error) {
 	}
 	err = fmt.Errorf("write %v: %w: Write has panicked", b.activation.Identity, ErrOutcomeUnknown)
 	defer func() { b.finish(err) }()
-	b.last.value, err = b.cell.commit(ctx, b.activation, b.written, b.last.header, true)
+	b.last.value, err = b.cell.commit(ctx, b.written, b.last.header, true)
 	return err
 }
 

@@ -24,13 +24,18 @@ type Change[T any] = func(v *T, key *Key) error
 // Change is [State.Batch] with a [Key], and has its rules and errors. If the cluster cannot set the alarm
 // for a new job or message, the error is [ErrNotWritten].
 func (s *State[T]) Change(ctx context.Context, a *Activation, change Change[T]) (T, error) {
-	return s.batch(ctx, a, func(v *T, h *header) (*header, error) { return s.applyChange(a, v, h, change) })
+	cell, err := s.cellOf(a)
+	if err != nil {
+		var zero T
+		return zero, err
+	}
+	return s.batch(ctx, a, func(v *T, h *header) (*header, error) { return cell.applyChange(v, h, change) })
 }
 
 // applyChange calls change, and returns the header that it has made of h.
-func (s *State[T]) applyChange(a *Activation, v *T, h *header, change Change[T]) (*header, error) {
-	key := &Key{activation: a, handlers: s.handlers, header: h}
-	key.reset = func() { *v = s.deleted(a.Identity, *v) }
+func (c *stateCell[T]) applyChange(v *T, h *header, change Change[T]) (*header, error) {
+	key := &Key{activation: c.activation, handlers: c.state.handlers, canSend: c.kind.canSend, header: h}
+	key.reset = func() { *v = c.state.deleted(c.activation.Identity, *v) }
 	defer key.isClosed.Store(true)
 	err := change(v, key)
 	return key.header, cmp.Or(err, key.err)

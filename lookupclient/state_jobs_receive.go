@@ -11,16 +11,8 @@ import (
 
 // This file is the receiver's side of messages. [jobs.Header.Receive] has the rules for receipts.
 
-// receiveDelivery stores a delivery, in a handler of its receiver.
-func receiveDelivery(ctx context.Context, a *Activation, d jobs.Delivery) (jobs.Ack, error) {
-	if a.kind.state == nil || !a.kind.state.hasJobs() {
-		return jobs.Ack{}, fmt.Errorf("in the receiver's release, kind %s has no messages", a.Identity.Kind)
-	}
-	return a.cell.receive(ctx, d)
-}
-
 func (c *stateCell[T]) receive(ctx context.Context, d jobs.Delivery) (ack jobs.Ack, err error) {
-	_, err = c.state.batch(ctx, c.jobs.activation, func(v *T, h *header) (*header, error) {
+	_, err = c.state.batch(ctx, c.activation, func(v *T, h *header) (*header, error) {
 		received := jobs.Header{Receipts: h.receipts, Floor: h.floor}
 		ack = received.Receive(d, func(message jobs.Entry) error {
 			after, next, err := c.jobs.applyMessage(*v, h, d, message)
@@ -52,10 +44,10 @@ func (j *keyJobs[T]) applyMessage(before T, h *header, d jobs.Delivery, message 
 		return v, h, err
 	}
 	// As in a batch, the next message gets what a write would keep, and a value that cannot be stored fails alone.
-	err = j.activation.callJobCode(func() error {
+	err = j.callJobCode(func() error {
 		stored, _, err := state.store().Preview(v)
 		if err == nil {
-			v = state.valueToKeep(j.activation, v, stored)
+			v = state.valueToKeep(j.cell.activation, v, stored)
 		}
 		return err
 	})

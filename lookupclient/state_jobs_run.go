@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"sync"
+	"time"
 
 	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
@@ -15,7 +17,7 @@ import (
 
 var errJobNoReturn = errors.New("the job's handler has ended its goroutine")
 
-// Run implements [jobs.Key].
+// Run implements [jobs.Row].
 func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err error) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(ErrJobCanceled) // a goroutine that the handler has left behind must not write
@@ -23,7 +25,7 @@ func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err er
 	if entry == nil {
 		return nil
 	}
-	kept := &j.activation.host().jobs.results
+	kept := &j.cell.kind.keptResults
 	result, isKept := kept.get(token).(Change[T])
 	if !isKept {
 		if result, err = j.awaitHandler(ctx, entry, attempt); err != nil {
@@ -43,7 +45,7 @@ func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err er
 // awaitHandler returns the result of a job's handler. It does not wait for one that ignores ctx, because that
 // would hold up the key's move.
 func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *headerEntry, attempt int) (Change[T], error) {
-	a := j.activation
+	a := j.cell.activation
 	value, err := j.cell.state.Get(a)
 	if err != nil {
 		return nil, err
@@ -63,8 +65,8 @@ func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *headerEntry, attem
 	go func() {
 		var err error = &jobs.HandlerError{Err: errJobNoReturn}
 		defer func() { returned <- err }()
-		err = a.callJobCode(func() (err error) {
-			result, err = handle(context.WithValue(ctx, jobKey{a}, true), job)
+		err = j.callJobCode(func() (err error) {
+			result, err = handle(ctx, job)
 			return err
 		})
 	}()
@@ -93,15 +95,6 @@ func (j *keyJobs[T]) updateFor(ctx, attempt context.Context, token string, chang
 		return zero, failure.Err
 	}
 	return deepcopy.Of(v), err // the job reads it beside the key's turns
-}
-
-// jobKey is the context key that marks a job of an activation.
-type jobKey struct{ activation *Activation }
-
-// isInJob reports whether ctx is that of a job, which holds no turn. Its write would
-// make those of the turn's holder fail.
-func (c *stateCell[T]) isInJob(ctx context.Context, a *Activation) bool {
-	return c.jobs != nil && ctx.Value(requestKey{a}) == nil && ctx.Value(jobKey{a}) != nil
 }
 
 // errTokenGone ends the commit of a job that is no longer in its row.
@@ -137,7 +130,7 @@ func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Chan
 
 // checkStorable returns a [*jobs.HandlerError] if the store refuses a value, whatever its database does.
 func (j *keyJobs[T]) checkStorable(v T) error {
-	return j.activation.callJobCode(func() error {
+	return j.callJobCode(func() error {
 		_, _, err := j.cell.state.store().Preview(v)
 		return err
 	})
@@ -145,9 +138,8 @@ func (j *keyJobs[T]) checkStorable(v T) error {
 
 // applyJobChange is State.applyChange for a change whose failure is that of a job or a message.
 func (j *keyJobs[T]) applyJobChange(v *T, h *header, change Change[T]) (next *header, err error) {
-	a := j.activation
-	err = a.callJobCode(func() (err error) {
-		next, err = j.cell.state.applyChange(a, v, h, change)
+	err = j.callJobCode(func() (err error) {
+		next, err = j.cell.applyChange(v, h, change)
 		return err
 	})
 	return next, err
@@ -155,12 +147,12 @@ func (j *keyJobs[T]) applyJobChange(v *T, h *header, change Change[T]) (next *he
 
 // callJobCode calls the application's code, and returns its error or panic as a [*jobs.HandlerError]. A panic
 // need not stop the activation, because that code has only copies.
-func (a *Activation) callJobCode(f func() error) (err error) {
+func (j *keyJobs[T]) callJobCode(f func() error) (err error) {
 	defer func() {
 		if value := recover(); value != nil {
 			crash := &PanicError{Value: value, Stack: debug.Stack()}
-			a.host().logger().Error("a job or a message panicked",
-				"identity", a.Identity.String(), "error", fmt.Sprint(value), stackKey, string(crash.Stack))
+			j.cell.kind.logger().Error("a job or a message panicked",
+				"identity", j.cell.activation.Identity.String(), "error", fmt.Sprint(value), stackKey, string(crash.Stack))
 			err = crash
 		}
 		if err != nil {
@@ -169,3 +161,23 @@ func (a *Activation) callJobCode(f func() error) (err error) {
 	}()
 	return f()
 }
+
+// keptResultTime is how long a result whose commit has failed spares its job another call of the handler.
+const keptResultTime = 10 * time.Minute
+
+// keptResults has the results whose commit has failed, by token. They outlast their activations, because a
+// write with an unknown outcome stops those.
+type keptResults struct{ byToken sync.Map }
+
+func (k *keptResults) add(token string, result any) {
+	k.byToken.Store(token, result)
+	time.AfterFunc(keptResultTime, func() { k.remove(token) })
+}
+
+// get returns nil if there is no result.
+func (k *keptResults) get(token string) any {
+	result, _ := k.byToken.Load(token)
+	return result
+}
+
+func (k *keptResults) remove(token string) { k.byToken.Delete(token) }

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/lookupclient/internal/alarms"
 	"github.com/berth/berth/lookupclient/internal/roundtrip"
 	"github.com/berth/berth/placement"
 )
@@ -32,6 +33,7 @@ type Key struct {
 	reset      func()       // deletes the value
 	header     *header
 	err        error
+	canSend    bool // a service.Service runs the member
 	isClosed   atomic.Bool
 }
 
@@ -66,7 +68,7 @@ func (k *Key) schedule(name string, options JobOptions) (err error) {
 	}
 	job := jobs.Entry{Name: name, ID: options.ID, At: time.Now().UnixMilli()}
 	if !options.At.IsZero() {
-		if job.At, err = alarmMillis(options.At); err != nil {
+		if job.At, err = alarms.Millis(options.At); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
 	}
@@ -101,7 +103,7 @@ func (k *Key) send(to placement.Identity, name string, args any) error {
 	if k.handlers == nil {
 		return fmt.Errorf("%w: the State has no jobs or messages; call State.EnableJobs", ErrInvalid)
 	}
-	if !k.activation.host().jobs.canSend {
+	if !k.canSend {
 		return ErrNoService
 	}
 	if err := cmp.Or(to.Validate(), checkJobName(name)); err != nil {

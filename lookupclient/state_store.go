@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"time"
 
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/lookupclient/internal/roundtrip"
@@ -32,16 +31,6 @@ type Store[T any] interface {
 	Check(ctx context.Context) error
 }
 
-// anyState is what a member needs of a State of any type.
-type anyState interface {
-	validate() error
-	storeID() string
-	// storeCheck returns nil if the State has no Store.
-	storeCheck() func(context.Context) error
-	hasJobs() bool
-	setNextRow(jobhook.NextRow)
-}
-
 // wrapperRemedy is for a program that expects functions in a State of package sqlstate.
 const wrapperRemedy = "a State of sqlstate has a Store, and no Claim or Write: " +
 	"replace a wrapper of Claim that only completes the value with State.Prepare, " +
@@ -58,7 +47,12 @@ func (s *State[T]) validate() error {
 	case s.hasJobs() && s.handlers.err != nil:
 		return s.handlers.err
 	}
-	return checkRange("WriteTimeout", s.WriteTimeout, kindTimeoutMin, time.Hour)
+	isInRange := s.WriteTimeout >= writeTimeoutMin && s.WriteTimeout <= writeTimeoutMax
+	if s.WriteTimeout != 0 && !isInRange {
+		const format = "invalid WriteTimeout %v: must be zero, or between %v and %v"
+		return fmt.Errorf(format, s.WriteTimeout, writeTimeoutMin, writeTimeoutMax)
+	}
+	return nil
 }
 
 // store returns the Store of a valid State.
@@ -122,13 +116,14 @@ func (s *State[T]) valueToKeep(a *Activation, written, stored T) T {
 }
 
 // warnOfDroppedData logs what written has and kept lacks, once for each kind.
-func (s *State[T]) warnOfDroppedData(a *Activation, written, kept T) {
-	keepsAll := s.Store == nil || s.KeepWritten
-	if keepsAll || a.kind.warnedOfDroppedData.Load() {
+func (c *stateCell[T]) warnOfDroppedData(written, kept T) {
+	keepsAll := c.state.Store == nil || c.state.KeepWritten
+	if keepsAll || c.kind.warnedOfDroppedData.Load() {
 		return
 	}
-	if path, found := roundtrip.Dropped(written, kept); found && !a.kind.warnedOfDroppedData.Swap(true) {
+	if path, found := roundtrip.Dropped(written, kept); found && !c.kind.warnedOfDroppedData.Swap(true) {
 		const message = "a write has dropped data that JSON does not store; to keep it in memory, set State.KeepWritten"
-		a.host().logger().Warn(message, "kind", a.Identity.Kind, "identity", a.Identity.String(), "data", path)
+		id := c.activation.Identity
+		c.kind.logger().Warn(message, "kind", id.Kind, "identity", id.String(), "data", path)
 	}
 }

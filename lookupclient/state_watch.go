@@ -2,7 +2,6 @@ package lookupclient
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"reflect"
 )
@@ -32,39 +31,22 @@ func (s *State[T]) watch(ctx context.Context, a *Activation, yield func(T) bool)
 	if err != nil {
 		return err
 	}
-	switch r, inTurn := a.turnOf(ctx); {
-	case r == nil && ctx.Value(subscriberKey{a}) != nil:
-	case r == nil || !inTurn || cell.writing.Load(): // the wait would keep every change from running
-		return fmt.Errorf("%w: watch %v: pass the context of a handler, outside any change", ErrInvalid, a.Identity)
-	default:
-		cell.hasWatched.Store(true)
-		r.timeout.pause()
-		defer r.timeout.resume(true)
-		a.park(r)
-		defer a.unpark(r)
-	}
-
-	stopping := a.stopping()
 	var last *T
-	for {
-		written := cell.nextWrite() // before the value, so that no write falls between them
-		// A write of only the header is no change. After a failed write, the activation stops.
-		if v := cell.value.Load(); v != nil && !reflect.DeepEqual(v, last) {
-			if last = v; !yield(*v) {
-				return nil
-			}
+	return cell.host.follow(ctx, cell.writing.Load(), func() <-chan struct{} {
+		// The channel is taken before the value is read, so that no write can fall between the two.
+		written := cell.nextWrite()
+		v := cell.value.Load()
+		// The value is nil after a failed write, which also stops the activation. It is unchanged after a write
+		// that has changed only the jobs or messages.
+		if v == nil || reflect.DeepEqual(v, last) {
+			return written
 		}
-		select {
-		case <-written:
-			continue
-		case <-stopping:
-		case <-ctx.Done():
+		last = v
+		if !yield(*v) {
+			return nil
 		}
-		if cause := a.stopCause(); cause != nil {
-			return goneError(a.host().name, a.Identity, cause)
-		}
-		return context.Cause(ctx)
-	}
+		return written
+	})
 }
 
 // nextWrite returns a channel that is closed after the next write.
@@ -81,15 +63,4 @@ func (c *stateCell[T]) notifyWatchers() {
 	if written := c.written.Swap(nil); written != nil {
 		close(*written)
 	}
-}
-
-// isInWatch reports whether ctx is that of a handler which is inside the loop of [State.Watch].
-func (c *stateCell[T]) isInWatch(ctx context.Context, a *Activation) bool {
-	if !c.hasWatched.Load() {
-		return false
-	}
-	r, _ := ctx.Value(requestKey{a}).(*request)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return r != nil && r.isParked
 }

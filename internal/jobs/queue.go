@@ -33,7 +33,7 @@ type Report struct {
 	// Put has the new and the amended entries, in the order of the header.
 	Put []Entry `json:"put,omitempty"`
 	// Removed has tokens. It lacks that of a job whose own result has removed it, because the end of
-	// [Key.Run] says that. The job would otherwise be aborted just before.
+	// [Row.Run] says that. The job would otherwise be aborted just before.
 	Removed []string `json:"removed,omitempty"`
 }
 
@@ -245,7 +245,7 @@ func (q *Queue) move() {
 	}()
 }
 
-// dropUnamended follows a successful [Key.Amend] of messages. A message that does not show its amendment
+// dropUnamended follows a successful [Row.Amend] of messages. A message that does not show its amendment
 // is no longer in the row, as after a lost report or a restore. It would be delivered without a pause.
 func (q *Queue) dropUnamended(amendments []Amendment) {
 	q.mu.Lock()

@@ -11,13 +11,19 @@ import (
 // RunningMax limits a process's running jobs of one kind and name, and its deliveries to one kind.
 const RunningMax = 256
 
-// Key is the store's side of one activation. Its methods may run concurrently.
-//
-// A method that loads or writes the row must pass that to [Queue.Report] before it returns.
+// Key is one activation, as the runner sees it. Its methods may run concurrently.
 type Key interface {
+	Row
 	// Hold calls work, and keeps the key from being idle meanwhile. It cancels work's context as soon as
 	// the key begins to stop. If the key has stopped, it returns an error instead.
 	Hold(ctx context.Context, work func(ctx context.Context) error) error
+	// Move sets the key's alarm for a time, and stops the key.
+	Move(wakeAt time.Time)
+}
+
+// Row is the part of a [Key] that its State implements. A method that loads or writes the row must pass the
+// change of the header to [Queue.Report] before it returns.
+type Row interface {
 	// HasJob reports whether this release has a job with that name. It must not block.
 	HasJob(name string) bool
 	// Run runs a job, and commits its result together with its removal. It returns nil if the row no longer
@@ -26,8 +32,6 @@ type Key interface {
 	Run(ctx context.Context, token string, attempt int) error
 	// Amend stores amendments with one write.
 	Amend(ctx context.Context, amendments []Amendment) error
-	// Move sets the key's alarm for a time, and stops the key.
-	Move(wakeAt time.Time)
 }
 
 // Result is how an attempt has ended. It is the value of a metric's label.

@@ -47,8 +47,8 @@ func clientMutants() []Mutant {
 			Name: "batch-responds-early", About: "State.Batch responds before its write", Checkers: []string{"updates"},
 			patches: []patch{{
 				"lookupclient/state_batch_write.go",
-				"	b.last.value, err = b.cell.commit(ctx, b.activation, b.written, b.last.header, true)\n",
-				"	b.last.value, err = b.written, nil\n	b.cell.value.Store(new(b.written))\n	go b.cell.state.write(ctx, b.activation, b.written, b.last.header)\n",
+				"	b.last.value, err = b.cell.commit(ctx, b.written, b.last.header, true)\n",
+				"	b.last.value, err = b.written, nil\n	b.cell.value.Store(new(b.written))\n	go b.cell.write(ctx, b.written, b.last.header)\n",
 			}},
 		},
 		{

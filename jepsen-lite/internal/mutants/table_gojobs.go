@@ -12,6 +12,7 @@ func goJobMutants() []Mutant {
 		column   = "lookupclient/sqlstate/header.go"
 		post     = "lookupclient/service/post.go"
 		recovery = "lookupclient/activation_alarm_recovery.go"
+		host     = "lookupclient/activation_statehost.go"
 		alarm    = "lookupclient/activation_alarm.go"
 
 		rows = "TestJobs"
@@ -44,7 +45,7 @@ func goJobMutants() []Mutant {
 		mutant("load-sets-no-alarm", "after a restore, a load does not set the alarm of a job", rows,
 			patch{recovery, " && !a.needsAlarmForJobs()", ""}),
 		mutant("job-keeps-key-active", "a waiting job turns off the default IdleTimeout", rows,
-			patch{row, "context.AfterFunc(a.scope.Context(), ", "context.AfterFunc(a.Context(), "}),
+			patch{host, "context.AfterFunc(a.scope.Context(), ", "context.AfterFunc(a.Context(), "}),
 		mutant("leave-aborts-jobs", "a rollout does not let running jobs finish", rows,
 			patch{"lookupclient/member_jobs.go", "l.m.jobs == nil || d.hasEnded", "true"}),
 		mutant("key-error-ignored", "a change is stored without the message that it has failed to send", rows,
@@ -66,7 +67,7 @@ func goJobMutants() []Mutant {
 		mutant("wrapper-erases-jobs", "a wrapper of the Store that drops its context erases the jobs", rows,
 			patch{column, "if s.hasJobs.Load() {", "if false {"}),
 		mutant("watch-ends-without-turn", "a handler continues beside another after its watch", rows,
-			patch{"lookupclient/state_watch.go", "		defer a.unpark(r)\n", ""}),
+			patch{host, "		defer a.unpark(r)\n", ""}),
 		mutant("clients-send-messages", "a delivery needs no member's secret", rows,
 			patch{post, "		case !s.post.Admit(w, req):\n", ""}),
 		mutant("sender-kind-unchecked", "a process sends in the name of a kind that its certificate lacks", "TestJobs_Certificates",
