@@ -26,6 +26,8 @@ const BatchMax = apiv1.BatchMax
 
 // Client looks up, places and removes identities in one cluster. It is safe for concurrent use.
 type Client struct {
+	clientView
+
 	conn   *Conn
 	api    apiv1.PlacementsClient
 	cache  *lookupCache       // nil without a cache

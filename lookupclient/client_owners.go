@@ -5,14 +5,22 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient/apiv1"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
 
-func init() {
-	routing.OwnersOf = func(client any) *routing.Owners { return client.(*Client).owners }
-}
+// privateClient is what the routers need of a [Client], beyond its exported methods. They get it from [private.Of].
+type privateClient struct{ c *Client }
+
+type clientView = private.View[privateClient]
+
+// For returns the view of c.
+func (privateClient) For(c *Client) privateClient { return privateClient{c} }
+
+// Owners returns the state that all routers of the client share.
+func (p privateClient) Owners() *routing.Owners { return p.c.owners }
 
 // ownerChecker implements [routing.Cluster] for the routers that use a client.
 type ownerChecker struct{ client *Client }

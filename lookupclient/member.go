@@ -131,6 +131,8 @@ func (c *MemberConfig) validate() error {
 // activations before another member can be chosen, and rejoins as a new incarnation. It is safe for
 // concurrent use.
 type Member struct {
+	memberView
+
 	client             *Client
 	config             MemberConfig // never changes
 	bootClock          bool         // config.Now is BootClock
@@ -344,7 +346,7 @@ func (m *Member) Leave(ctx context.Context) error {
 	case <-ctx.Done(): // l.err lists what has not stopped
 	}
 	if l == x {
-		routerHost{m}.awaitRelayed(ctx)
+		privateMember{m}.awaitRelayed(ctx)
 	}
 	return l.err
 }

@@ -70,13 +70,6 @@ func (a *Activation) markLivesInMemory() {
 	a.gate.livesInMemory = true
 }
 
-// addSockets changes the number of upgraded connections that close when the activation stops.
-func (a *Activation) addSockets(delta int32) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.gate.sockets += delta
-}
-
 // warnIfDroppedByDefault logs a call of Activation.Do or Check that comes after the default IdleTimeout. The member
 // cannot see a timer before it fires, and a timer has no caller to report its error to.
 func (a *Activation) warnIfDroppedByDefault() {

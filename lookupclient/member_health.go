@@ -14,10 +14,6 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-func init() {
-	healthcheck.MemberOf = func(member any) healthcheck.Member { return checkedMember{member.(*Member)} }
-}
-
 // checkedMember implements [healthcheck.Member].
 type checkedMember struct{ m *Member }
 

@@ -29,9 +29,6 @@ type Member interface {
 	AwaitSuccessor(ctx context.Context, p Placement) error
 }
 
-// MemberOf returns the Member of a *lookupclient.Member. That package sets it.
-var MemberOf func(member any) Member
-
 // Peer is another member.
 type Peer struct {
 	Name    placement.MemberID

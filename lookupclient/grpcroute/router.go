@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/internal/deadconn"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
@@ -76,7 +77,7 @@ func (c ownerConn) reach(ctx context.Context, try func(ctx context.Context, a *a
 		if err != nil {
 			return err
 		}
-		a := &attempt{router: c.router, owners: route.OwnersOf(c.router.client), conn: conn}
+		a := &attempt{router: c.router, owners: private.Of(c.router.client).Owners(), conn: conn}
 		a.target = route.Target{
 			Identity: c.id, Epoch: p.Epoch, LastKnown: p.LastKnown,
 			Member: p.Member, Incarnation: p.Incarnation, Address: p.Address,

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
@@ -61,7 +62,7 @@ func UnaryInterceptor(m *lookupclient.Member) grpc.UnaryServerInterceptor {
 				_ = grpc.SetTrailer(ctx, metadata.Pairs(keyAccepted, "1")) // fails only if the call has ended
 			}
 			reply, err = handler(withActivation(ctx, a), req)
-			if message, ok := reply.(proto.Message); ok && err == nil && route.HostOf(m).IsSerial(a.Identity.Kind) {
+			if message, ok := reply.(proto.Message); ok && err == nil && private.Of(m).IsSerial(a.Identity.Kind) {
 				reply = proto.Clone(message) // gRPC marshals it during a later turn
 			}
 			return err

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
@@ -69,7 +70,7 @@ func (s *serverStream) serve(m *lookupclient.Member, handler func(grpc.ServerStr
 		return result
 	case <-started:
 	}
-	if !route.AwaitStreamEnd(s.activation, waiting.Done(), s.mayContinue) && !s.ended.Load() {
+	if !route.AwaitStreamEnd(private.Of(s.activation), waiting.Done(), s.mayContinue) && !s.ended.Load() {
 		return result
 	}
 	s.ended.Store(true)

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
 
@@ -30,14 +31,14 @@ func (r *Router) hintsFor(from route.Route) hints {
 	if !r.OwnerHints {
 		return hints{}
 	}
-	return hints{route.OwnersOf(r.Client).Number, from.Attempt, from.WantsHint}
+	return hints{private.Of(r.Client).Owners().Number, from.Attempt, from.WantsHint}
 }
 
 // setReceiver begins the response to a request that has arrived here, and has no owner's response yet.
 func (r *Router) setReceiver(response http.Header) {
 	if r.OwnerHints {
 		deleteHints(response)
-		response[headerReceiver] = []string{route.OwnersOf(r.Client).Number}
+		response[headerReceiver] = []string{private.Of(r.Client).Owners().Number}
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/private"
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
 
@@ -45,7 +47,7 @@ func (r *Router) streamsMayContinue(ctx context.Context, begin time.Time) bool {
 	if route.DeadlineIsNear(ctx) {
 		return false
 	}
-	lingering := r.Member != nil && route.HostOf(r.Member).IsLingering()
+	lingering := r.Member != nil && private.Of(r.Member).IsLingering()
 	return lingering || time.Since(begin) < route.StreamGrace
 }
 
@@ -56,10 +58,7 @@ func (r *Router) relayedStreams() *streamSet {
 	streamsMu.Lock()
 	defer streamsMu.Unlock()
 	if r.streams == nil {
-		r.streams = &streamSet{open: map[stream]bool{}}
-		if r.Member != nil {
-			r.streams.host = route.HostOf(r.Member)
-		}
+		r.streams = &streamSet{member: r.Member, open: map[stream]bool{}}
 	}
 	return r.streams
 }
@@ -68,7 +67,7 @@ func (r *Router) relayedStreams() *streamSet {
 // [Router.Shutdown] ends the forwarder's streams.
 func (fw *forwarder) serverStreams(req *http.Request) *streamSet {
 	server, ok := req.Context().Value(http.ServerContextKey).(*http.Server)
-	if !ok || fw.streams.host == nil {
+	if !ok || fw.streams.member == nil {
 		return nil
 	}
 	set, known := fw.streams.byServer.Load(server)
@@ -87,9 +86,9 @@ type stream interface{ End() }
 
 // streamSet has the streams that a router relays.
 type streamSet struct {
-	// host is the member whose Leave waits for the streams. It is nil if the set is older than the
+	// member is the member whose Leave waits for the streams. It is nil if the set is older than the
 	// member, as in a process that stands by: such a process outlives its members.
-	host     route.Host
+	member   *lookupclient.Member
 	byServer sync.Map // for each *http.Server, the *streamSet that its Shutdown waits for
 
 	mu    sync.Mutex
@@ -100,8 +99,8 @@ type streamSet struct {
 func (s *streamSet) add(f stream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.host != nil && !s.open[f] {
-		s.host.AddRelayed(1)
+	if s.member != nil && !s.open[f] {
+		private.Of(s.member).AddRelayed(1)
 	}
 	s.open[f] = true
 	if s.ended {
@@ -112,8 +111,8 @@ func (s *streamSet) add(f stream) {
 func (s *streamSet) remove(f stream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.host != nil && s.open[f] {
-		s.host.AddRelayed(-1)
+	if s.member != nil && s.open[f] {
+		private.Of(s.member).AddRelayed(-1)
 	}
 	delete(s.open, f)
 }

@@ -8,6 +8,7 @@ import (
 	"mime"
 	"net/http"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
@@ -71,9 +72,9 @@ func prefetch(req *http.Request) *http.Request {
 
 // prefetchRouted is like prefetch, but fails if the activation stops first. The sender would
 // otherwise take this member for frozen, and could not retry.
-func prefetchRouted(host route.Host, req *http.Request, to route.Route) (*http.Request, error) {
+func prefetchRouted(member *lookupclient.Member, req *http.Request, to route.Route) (*http.Request, error) {
 	scope := to.Enter(req.Context())
-	stopping, err := host.Stopping(&scope, to.Identity, to.Epoch)
+	stopping, err := private.Of(member).Stopping(&scope, to.Identity, to.Epoch)
 	if err != nil {
 		return req, err
 	}
@@ -93,8 +94,8 @@ func prefetchRouted(host route.Host, req *http.Request, to route.Route) (*http.R
 }
 
 // watchPace interrupts x if its client is too slow, early enough for the requests that wait.
-func watchPace(host route.Host, x *exchange, a *lookupclient.Activation) {
-	delaysOthers := func() bool { return x.waitsForClient() && host.HasQueue(a) }
+func watchPace(member *lookupclient.Member, x *exchange, a *lookupclient.Activation) {
+	delaysOthers := func() bool { return x.waitsForClient() && private.Of(a).HasQueue() }
 	expire := func() { x.interrupt(errClientTooSlow) }
-	x.response.pace.start(host.QueueTimeout(a.Identity.Kind)/2, delaysOthers, expire)
+	x.response.pace.start(private.Of(member).QueueTimeout(a.Identity.Kind)/2, delaysOthers, expire)
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/berth/berth/internal/httpproxy"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
@@ -40,10 +41,10 @@ func newUpgradedConn(x *exchange, conn net.Conn, buffers *bufio.ReadWriter) *upg
 	if t := httpproxy.TunnelOf(x.in.Context()); t != nil {
 		cancel = t.End // which does not retain the request
 	}
-	route.AddSockets(c.activation, 1)
+	private.Of(c.activation).AddSockets(1)
 	go func() {
-		defer route.AddSockets(c.activation, -1)
-		if route.AwaitStreamEnd(c.activation, c.closed, nil) {
+		defer private.Of(c.activation).AddSockets(-1)
+		if route.AwaitStreamEnd(private.Of(c.activation), c.closed, nil) {
 			cancel()
 			_ = c.Close()
 		}
@@ -52,11 +53,11 @@ func newUpgradedConn(x *exchange, conn net.Conn, buffers *bufio.ReadWriter) *upg
 }
 
 // holdForTunnel keeps a in use until t has closed. t may be nil.
-func holdForTunnel(host route.Host, a *lookupclient.Activation, t *httpproxy.Tunnel) {
+func holdForTunnel(a *lookupclient.Activation, t *httpproxy.Tunnel) {
 	if !t.IsOpen() {
 		return
 	}
-	if release, err := host.Hold(a); err == nil {
+	if release, err := private.Of(a).Hold(); err == nil {
 		t.AfterClose(release)
 	} else {
 		t.Wait() // a is stopping, which ends t
@@ -65,7 +66,7 @@ func holdForTunnel(host route.Host, a *lookupclient.Activation, t *httpproxy.Tun
 
 func (c *upgradedConn) isStopping() bool {
 	select {
-	case <-route.StoppingOf(c.activation):
+	case <-private.Of(c.activation).StopBegun():
 		return true
 	default:
 		return c.isCut.Load() || c.activation.LeaseLeft() <= 0

@@ -7,8 +7,8 @@ import (
 	"net"
 
 	"github.com/berth/berth/internal/healthcheck"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
-	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/lookupclient/peertls"
 )
 
@@ -27,17 +27,17 @@ func (s *Service) newMonitor(member *lookupclient.Member, trust *peertls.Trust) 
 		_ = conn.Close()
 		return s.HealthCheck(ctx)
 	}
-	return healthcheck.NewMonitor(healthcheck.MemberOf(member), check, s.probePeer)
+	return healthcheck.NewMonitor(private.Of(member).Health(), check, s.probePeer)
 }
 
 // newDefaultMonitor returns the monitor for the member's stores, or nil. It does not dial the member's address,
 // which a healthy process may be unable to reach, as behind a port mapping.
 func (s *Service) newDefaultMonitor(member *lookupclient.Member) *healthcheck.Monitor {
-	check := routing.HostOf(member).StoreCheck()
+	check := private.Of(member).StoreCheck()
 	if check == nil {
 		return nil
 	}
-	return healthcheck.NewMonitor(healthcheck.MemberOf(member), check, s.probePeer)
+	return healthcheck.NewMonitor(private.Of(member).Health(), check, s.probePeer)
 }
 
 // peerDialer returns a function that connects as the other processes do. It completes the TLS
@@ -46,8 +46,8 @@ func (s *Service) peerDialer(trust *peertls.Trust) func(ctx context.Context, add
 	if trust != nil {
 		return trust.Dial
 	}
-	if s.network.dial != nil {
-		return s.network.dial
+	if s.network.Dial != nil {
+		return s.network.Dial
 	}
 	dial := new(net.Dialer).DialContext
 	if s.servesHTTPS() {

@@ -120,7 +120,7 @@ func (s *Service) newRouter(client *lookupclient.Client, trust *peertls.Trust) h
 		router.Transport = httproute.NewTransport(s.Server.TLSConfig)
 	default:
 		router.Scheme = "http"
-		router.Transport = s.network.transport
+		router.Transport = s.network.Transport
 	}
 	return router
 }

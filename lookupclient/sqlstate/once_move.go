@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
-	"github.com/berth/berth/lookupclient/internal/route"
 )
 
 // This file decides when receipts move from the value to the table.
@@ -107,7 +107,7 @@ func (c *onceCall) startMove(ctx context.Context, m *receiptMover, movable Recei
 func (c *onceCall) warnOfFailedMove(err error) {
 	id := c.activation.Identity
 	if suppressed, ok := c.table.moveWarnings.AllowCount(id.Kind); ok {
-		logger := ctxlog.From(route.ContextOf(c.activation))
+		logger := ctxlog.From(private.Of(c.activation).Lifetime())
 		logger.Warn("cannot move receipts", "kind", id.Kind, "identity", id.String(), "error", err, "more", suppressed)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/berth/berth/internal/healthcheck"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 )
 
@@ -20,7 +21,7 @@ type checkedDatabase interface {
 // StartHealthCheck gives a member the health check of a Go service, if db belongs to a [SickProcess]
 // incident that has not begun. The check runs until the member stops.
 func StartHealthCheck(ctx context.Context, m *lookupclient.Member, db Database) {
-	member := jobMember{healthcheck.MemberOf(m)}
+	member := jobMember{private.Of(m).Health()}
 	checked, ok := db.(checkedDatabase)
 	check := func(ctx context.Context) error { return checked.check(ctx, string(member.Name())) }
 	if !ok || check(ctx) != nil {

@@ -59,8 +59,8 @@ func clientMutants() []Mutant {
 			patches: []patch{
 				{
 					"lookupclient/internal/route/stream.go",
-					"	canceled := ContextOf(a).Done()\n",
-					"	<-done\n	if done != nil {\n		return false\n	}\n	canceled := ContextOf(a).Done()\n",
+					"	canceled := a.Lifetime().Done()\n",
+					"	<-done\n	if done != nil {\n		return false\n	}\n	canceled := a.Lifetime().Done()\n",
 				},
 				{"lookupclient/grpcroute/serverstream.go", "return s.ended.Load() || s.activation.LeaseLeft() <= 0", "return false"},
 				{

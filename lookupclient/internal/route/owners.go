@@ -50,6 +50,3 @@ type Owners struct {
 func NewOwners(c Cluster) *Owners {
 	return &Owners{Cluster: c, Waits: Waits{cluster: c}, Conns: Conns{cluster: c}, Number: strconv.Itoa(1 + rand.N(math.MaxInt32))}
 }
-
-// OwnersOf returns the Owners of a *lookupclient.Client. That package sets it.
-var OwnersOf func(client any) *Owners

@@ -13,8 +13,13 @@ const StreamGrace = 500 * time.Millisecond
 // ErrStreamEnded is the error of reads and writes on a stream that the owner has ended.
 var ErrStreamEnded = errors.New("the stream has ended, because its activation is stopping")
 
-// Activation is the part of lookupclient.Activation that limits a stream's lifetime.
+// Activation is what limits a stream's lifetime. The private view of a lookupclient.Activation implements it.
 type Activation interface {
+	// StopBegun returns a channel that is closed when the activation begins to stop.
+	StopBegun() <-chan struct{}
+	// Lifetime returns a context that is canceled when the activation must stop acting.
+	Lifetime() context.Context
+	// LeaseLeft returns how long the member is certain to remain the only owner.
 	LeaseLeft() time.Duration
 }
 
@@ -24,11 +29,11 @@ type Activation interface {
 // If extend is not nil, it is called when the stop begins, and at the end of each grace period. It
 // reports whether the stream has earned another one since the previous call.
 func AwaitStreamEnd(a Activation, done <-chan struct{}, extend func() bool) bool {
-	canceled := ContextOf(a).Done()
+	canceled := a.Lifetime().Done()
 	select {
 	case <-done:
 		return false
-	case <-StoppingOf(a):
+	case <-a.StopBegun():
 	case <-canceled:
 	}
 	if extend != nil {

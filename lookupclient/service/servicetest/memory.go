@@ -7,8 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient/httproute"
-	"github.com/berth/berth/lookupclient/internal/servicehook"
+	"github.com/berth/berth/lookupclient/internal/servicenet"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/service"
 )
@@ -29,16 +30,16 @@ func StartInMemory(t testing.TB, cluster *lookuptest.Cluster, name string, s *se
 	s.Listen, s.PeerListen, s.AdminListen = name+":8080", name+":8081", name+":8082"
 	s.Member.Now = cluster.Now
 	adaptSettings(t, cluster, name, s)
-	if err := servicehook.Validate(s); err != nil {
+	if err := private.Of(s).Validate(); err != nil {
 		t.Fatalf("servicetest: start %s: %v", name, err)
 	}
 
 	p := newProcess(s)
 	p.Client = &http.Client{Transport: newTransport(t, cluster, "client")}
-	network := servicehook.Network{Listen: cluster.Listen, Dial: s.Client.Dial, Transport: newTransport(t, cluster, name)}
+	network := servicenet.Network{Listen: cluster.Listen, Dial: s.Client.Dial, Transport: newTransport(t, cluster, name)}
 	p.run(t, name, s, func(ctx context.Context) error {
 		running, stopRunning := context.WithCancel(ctx)
-		return servicehook.RunOn(running, stopRunning, s, network)
+		return private.Of(s).RunOn(running, stopRunning, network)
 	})
 	return p
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/healthcheck"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/lookuptest"
@@ -95,7 +96,7 @@ func (w *world) start(name placement.MemberID) *process {
 		}
 		return monitor.(*healthcheck.Monitor).IsHealthy(), nil
 	}
-	p.Monitor = healthcheck.NewMonitor(healthcheck.MemberOf(p.Member), check, probe)
+	p.Monitor = healthcheck.NewMonitor(private.Of(p.Member).Health(), check, probe)
 	w.monitors.Store(name, p.Monitor)
 	var running sync.WaitGroup
 	running.Go(func() { p.Run(w.Context()) })

@@ -19,11 +19,11 @@ import (
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
-	"github.com/berth/berth/lookupclient/internal/servicehook"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/lookupclient/prommetrics"
 	"github.com/berth/berth/lookupclient/service"
@@ -229,7 +229,7 @@ func TestHealthCheck_DialsWithTLSAndLogsNothing(t *testing.T) {
 // wantProbe makes a process probe itself.
 func wantProbe(t *testing.T, s *service.Service, want bool) {
 	t.Helper()
-	got, err := servicehook.ProbeOf(s)(t.Context(), healthcheck.Peer{Address: s.Router().Member.Address()})
+	got, err := private.Of(s).ProbePeer(t.Context(), healthcheck.Peer{Address: s.Router().Member.Address()})
 	if got != want || err != nil {
 		t.Errorf("probe: got %t, %v; want %t", got, err, want)
 	}

@@ -19,9 +19,10 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
-	"github.com/berth/berth/lookupclient/internal/servicehook"
+	"github.com/berth/berth/lookupclient/internal/servicenet"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/placement"
@@ -242,12 +243,12 @@ func (f *fleet) serveNote(w http.ResponseWriter, req *http.Request, a *lookupcli
 func (f *fleet) start(name string) {
 	s := f.newService(name)
 	host := f.network.Host(name)
-	network := servicehook.Network{Listen: host.Listen, Dial: host.Dial, Transport: f.newTransport(name)}
+	network := servicenet.Network{Listen: host.Listen, Dial: host.Dial, Transport: f.newTransport(name)}
 	running, cancel := context.WithCancel(f.t.Context())
 	f.mu.Lock()
 	f.cancels[name] = cancel
 	f.mu.Unlock()
-	f.tasks.Go(func() { _ = servicehook.RunOn(running, cancel, s, network) }) // it fails if the process is lost
+	f.tasks.Go(func() { _ = private.Of(s).RunOn(running, cancel, network) }) // it fails if the process is lost
 	f.tasks.Go(func() {
 		for ctxtime.Wait(running, 500*time.Millisecond) {
 			isReady := f.request(http.MethodGet, s.AdminListen+"/readyz", nil) == "200 ok\n"
