@@ -281,22 +281,17 @@ func (m *Member) lookUpOwnEpoch(ctx context.Context, id placement.Identity) (_ p
 // errOwnedElsewhere is why a request fails if the cluster rejects its activation.
 var errOwnedElsewhere = errors.New("another member owns the identity")
 
-// Activation returns the activation that should serve an incoming request for id. epoch is the
-// [Placement.Epoch] that the requester sent; zero matches any epoch.
+// Active returns the activation of id if it is running on this member, and may act right now. Otherwise the error
+// wraps [ErrGone]. An epoch of zero matches any epoch. The call counts as a request for [Kind.IdleTimeout].
 //
-// Activation makes no call to the cluster. It blocks only while the activation is waiting for the
-// cluster's confirmation, because a requester can see the settled placement a few milliseconds
-// before the member does.
+// Unlike [Member.Do], Active makes no call to the cluster and starts no activation. It blocks only while the
+// activation waits for the cluster's confirmation, because a requester can see the settled placement a few
+// milliseconds before the member does.
 //
-// If id is not active on this member under that epoch, or may not act right now, the error wraps
-// [ErrGone]. Pass that on to the requester, so that its [Client.Reach] looks up the owner again.
-//
-// The process can be paused between this call and a side effect. Call [Activation.Check] right
-// before each side effect, or send the epoch with it.
-//
-// Deprecated: Use [Member.Do]. A graceful stop does not wait for the callers of Activation, so the
-// next owner can load the state before such a request has written it.
-func (m *Member) Activation(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
+// Only read from the result, and make changes in Do. A graceful stop does not wait for the caller of Active, so
+// the next owner could load the state before the caller has written it.
+func (p privateMember) Active(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
+	m := p.m
 	a := m.current(id)
 	if a == nil || a.state() == stateStarting {
 		return nil, &notActiveError{id, m.config.Name}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 )
@@ -172,8 +173,8 @@ func checkInHandler(a *lookupclient.Activation) error {
 
 // incrementUnclaimed checks ownership right before a fenced write, which is not enough.
 func (h *CounterHost) incrementUnclaimed(ctx context.Context, m *lookupclient.Member, target *lookupclient.Activation) {
-	//lint:ignore SA1019 the workload loses updates on purpose.
-	a, err := m.Activation(ctx, target.Identity, target.Epoch)
+	// A graceful stop does not wait for this write, so the workload loses updates, as it is meant to.
+	a, err := private.Of(m).Active(ctx, target.Identity, target.Epoch)
 	if err != nil {
 		return
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/internal/advertise"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -199,8 +200,8 @@ func (h *hostCmd) handler() http.Handler {
 			http.Error(w, "the member has not joined yet", http.StatusServiceUnavailable)
 			return
 		}
-		//lint:ignore SA1019 the status is only read, and asking for it must not start an activation.
-		a, err := m.Activation(r.Context(), id, 0)
+		// Member.Do would start the activation, which a request for its status must not do.
+		a, err := private.Of(m).Active(r.Context(), id, 0)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusNotFound)
 			return

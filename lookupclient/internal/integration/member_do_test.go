@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
@@ -146,7 +147,7 @@ func TestDo_GracefulStopWaits(t *testing.T) {
 				if err := errors.Join(r.ctx.Err(), a.Context().Err(), a.Check()); err != nil || a.LeaseLeft() <= 0 {
 					t.Errorf("the handler cannot act: %v, lease %v", err, a.LeaseLeft())
 				}
-				_, err := h.Activation(t.Context(), cart(1), 0)
+				_, err := private.Of(h.Member).Active(t.Context(), cart(1), 0)
 				if doErr := h.Do(t.Context(), cart(1), 0, noWork); !errors.Is(doErr, lookupclient.ErrGone) || !errors.Is(err, lookupclient.ErrGone) {
 					t.Errorf("new requests: %v; %v, want ErrGone for both", doErr, err)
 				}

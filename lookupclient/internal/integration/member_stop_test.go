@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -106,7 +107,7 @@ func TestKind_IdleTimeout(t *testing.T) {
 		r := h.hold(1)
 		for range 5 {
 			time.Sleep(600 * time.Millisecond)
-			_, err := h.Activation(t.Context(), cart(3), 0)
+			_, err := private.Of(h.Member).Active(t.Context(), cart(3), 0)
 			if err := errors.Join(err, h.Do(t.Context(), cart(2), 0, noWork)); err != nil {
 				t.Fatal(err)
 			}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/internal/testing/must"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/grpcroute"
@@ -158,8 +159,7 @@ func TestStream_EndsWithStop(t *testing.T) {
 func TestStream_EndsWithLease(t *testing.T) {
 	inRoom(t, nil, func(t *testing.T, r *room) {
 		s := must.Value(r.stub.FullDuplexCall(t.Context()))
-		//lint:ignore SA1019 the test only observes the activation.
-		a := must.Value(r.member.Activation(t.Context(), cart("1"), 0))
+		a := must.Value(private.Of(r.member).Active(t.Context(), cart("1"), 0))
 		r.cluster.CutMember("m")
 		<-a.Context().Done()
 		_ = s.Send(&pb.StreamingOutputCallRequest{})
