@@ -40,7 +40,6 @@ type alarmSetter interface {
 
 // newActivationHost returns the host for the activations of m.
 func newActivationHost(m *Member, alarms alarmSetter) *activationHost {
-	conn := m.client.conn
 	return &activationHost{
 		name:        m.config.Name,
 		ctx:         m.ctx,
@@ -52,9 +51,9 @@ func newActivationHost(m *Member, alarms alarmSetter) *activationHost {
 		alarms:      alarms,
 		jobs:        m.jobs,
 		deadlocks:   m.deadlocks,
-		callTimeout: conn.config.Timeout,
-		warnings:    conn.warnings,
-		tracing:     conn.tracing,
+		callTimeout: m.client.callTimeout,
+		warnings:    m.client.warnings,
+		tracing:     m.client.tracing,
 		logger:      m.client.loggerOrDefault,
 	}
 }

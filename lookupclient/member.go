@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/internal/bootclock"
 	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -133,7 +132,7 @@ func (c *MemberConfig) validate() error {
 type Member struct {
 	memberView
 
-	client             *Client
+	client             *memberClient
 	config             MemberConfig // never changes
 	bootClock          bool         // config.Now is BootClock
 	loop               *memberLoop
@@ -188,16 +187,17 @@ type MemberState struct {
 // Join also returns ErrInvalid if a kind has another [Store.ID] than on its other members. If those are
 // cordoned, it first waits for them to leave.
 func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error) {
-	if c.conn.closed.Load() {
+	client := c.forMember()
+	if client.isClosed() {
 		return nil, errClientClosed
 	}
-	c.replaceWildcard(ctx, &config)
+	config.Address = client.dialableAddress(ctx, config.Name, config.Address)
 	config.applyDefaults()
 	if err := config.validate(); err != nil {
 		return nil, &Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error(), err: err}
 	}
 	tables := newTableCheck(&config)
-	recorder, err := newRunRecorder(c.conn, config.RunDir)
+	recorder, err := newRunRecorder(config.RunDir, client.logger)
 	if err != nil {
 		return nil, err
 	}
@@ -206,11 +206,11 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		config.Now = BootClock
 	}
 	x := &Member{
-		client: c, config: config, bootClock: bootClock, joined: make(chan struct{}), done: make(chan struct{}), leave: make(chan *leaveOp),
+		client: client, config: config, bootClock: bootClock, joined: make(chan struct{}), done: make(chan struct{}), leave: make(chan *leaveOp),
 		events: make(chan func(), 1024), eventsDone: make(chan struct{}),
 	}
-	x.ctx, x.cancel = context.WithCancelCause(ctxlog.With(context.Background(), c.loggerOrDefault))
-	x.deadlocks = deadlock.NewReporter(x.ctx, apiv1.NewMembersClient(c.conn))
+	x.ctx, x.cancel = context.WithCancelCause(ctxlog.With(context.Background(), client.loggerOrDefault))
+	x.deadlocks = deadlock.NewReporter(x.ctx, client.members)
 	x.jobs = newMemberJobs(x)
 	x.loop = newMemberLoop(x)
 	x.table = newActivationTable(newActivationHost(x, x.loop.alarms), config.Kinds, x.loop.send)
@@ -221,7 +221,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	x.loop.table = x.table
 	x.table.reports.DelayEnd = x.loop.alarms.hasOpenResult
 	x.loop.recorder = recorder
-	if err := c.metrics.observeMember(x); err != nil {
+	if err := client.metrics.observeMember(x); err != nil {
 		x.cancel(ErrClosed)
 		return nil, fmt.Errorf("join: create metrics: %w", err)
 	}
@@ -231,7 +231,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		if err := tables.run(ctx, x); err != nil {
 			return nil, err
 		}
-		c.locality.add(x)
+		client.addLocalMember(x)
 		return x, nil
 	case <-ctx.Done():
 		x.cancel(ErrClosed)
@@ -240,7 +240,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 			return nil, fmt.Errorf("join: %w: %w", context.Cause(ctx), x.searchErr)
 		}
 		return nil, fmt.Errorf("join: %w", context.Cause(ctx))
-	case <-c.conn.ctx.Done(): // the client is closed
+	case <-client.closed:
 		x.Close()
 		return nil, errClientClosed
 	case <-x.done:
@@ -395,21 +395,6 @@ func (m *Member) post(f func()) {
 // Address returns the address that lookups return for the member. It differs from
 // [MemberConfig.Address] only if that was a wildcard.
 func (m *Member) Address() string { return m.config.Address }
-
-// replaceWildcard replaces a wildcard in config.Address, which would send each caller to its own
-// machine.
-func (c *Client) replaceWildcard(ctx context.Context, config *MemberConfig) {
-	servers := c.conn.config.Servers
-	if c.conn.config.Dial != nil {
-		servers = nil // the machine's DNS and routes say nothing about them
-	}
-	if address := advertise.ReplaceWildcard(ctx, config.Address, servers); address != config.Address {
-		c.conn.config.Logger.Warn(
-			"callers cannot dial the member's wildcard address, so it was replaced; set the address if the replacement is wrong",
-			"member", config.Name, "address", config.Address, "replacement", address)
-		config.Address = address
-	}
-}
 
 // BootClock is the default clock for leases. It returns the time since an arbitrary point.
 //

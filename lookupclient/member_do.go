@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/safetext"
-	"github.com/berth/berth/lookupclient/apiv1"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
@@ -259,11 +258,7 @@ func (m *Member) lookUpOwnEpoch(ctx context.Context, id placement.Identity) (_ p
 	if _, hosted := m.config.Kinds[id.Kind]; !hosted || s.LeaseLeft <= 0 || id.Validate() != nil {
 		return 0, nil, errNotActive
 	}
-	ctx, cancel := context.WithTimeoutCause(withoutMetadata(ctx), ownerLookupTimeout, errCallTimeout)
-	defer cancel()
-	ctx = context.WithValue(ctx, atLeaderKey{}, true)
-	// Unlike Lookup, BatchLookup does not wait for a placement that is pending elsewhere.
-	resp, err := m.client.api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}}})
+	resp, err := m.client.lookUpAtLeader(ctx, id, ownerLookupTimeout)
 	if err != nil {
 		return 0, nil, err
 	}

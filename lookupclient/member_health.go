@@ -18,7 +18,7 @@ import (
 type checkedMember struct{ m *Member }
 
 func (c checkedMember) Name() placement.MemberID { return c.m.config.Name }
-func (c checkedMember) Logger() *slog.Logger     { return c.m.client.conn.config.Logger }
+func (c checkedMember) Logger() *slog.Logger     { return c.m.client.logger }
 func (c checkedMember) LeaveRate() int           { return int(c.m.config.LeaveRate) }
 func (c checkedMember) CountCheck(err error)     { c.m.client.metrics.checked(c.Name(), err) }
 
@@ -79,7 +79,7 @@ func eligibleKinds(m *apiv1.Member, kinds []KindInfo) (names []string) {
 
 func (c checkedMember) IsConnected(ctx context.Context, p healthcheck.Peer) bool {
 	req := &apiv1.ListMembersRequest{Name: string(p.Name), PageSize: incarnationsPage}
-	resp, err := apiv1.NewMembersClient(c.m.client.conn).ListMembers(ctx, req)
+	resp, err := c.m.client.members.ListMembers(ctx, req)
 	return err == nil && slices.Contains(resp.ConnectedAddresses, p.Address)
 }
 

@@ -64,7 +64,7 @@ func (x *memberJobs) observe(a jobs.Attempt) {
 		return
 	}
 	message := a.Summary()
-	suppressed, ok := x.m.client.conn.warnings.limiter.AllowCount(warningKey{message: message, kind: a.Identity.Kind, job: a.Name})
+	suppressed, ok := x.m.client.warnings.limiter.AllowCount(warningKey{message: message, kind: a.Identity.Kind, job: a.Name})
 	if !ok {
 		return
 	}

@@ -248,7 +248,7 @@ func (l *memberLoop) warnNotCordoned(why string) {
 	}
 	l.linger.warned = true
 	l.m.tasks.Go(func() { // a slow logger must not hold up the lease
-		l.m.client.conn.config.Logger.Warn("lingering member is not cordoned, and rejects new placements itself",
+		l.m.client.logger.Warn("lingering member is not cordoned, and rejects new placements itself",
 			"member", l.m.config.Name, "error", why)
 	})
 }

@@ -98,7 +98,7 @@ func (c *tableCheck) await(ctx context.Context, m *Member) error {
 		if cause == nil || ctx.Err() == nil { // a canceled call says less than the one before it
 			cause = err
 		}
-		if !ctxtime.Wait(ctx, tablePollInterval) || m.ctx.Err() != nil || m.client.conn.closed.Load() {
+		if !ctxtime.Wait(ctx, tablePollInterval) || m.ctx.Err() != nil || m.client.isClosed() {
 			return cause
 		}
 	}
