@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/lookupclient/internal/roundtrip"
@@ -31,17 +30,12 @@ type Store[T any] interface {
 	Check(ctx context.Context) error
 }
 
-// wrapperRemedy is for a program that expects functions in a State of package sqlstate.
-const wrapperRemedy = "a State of sqlstate has a Store, and no Claim or Write: " +
-	"replace a wrapper of Claim that only completes the value with State.Prepare, " +
-	"and any other wrapper, such as one that changes the context, with a Store that embeds State.Store"
-
 func (s *State[T]) validate() error {
 	switch {
 	case s.Store != nil && (s.Claim != nil || s.Write != nil):
-		return errors.New("the State has both a Store and Claim or Write; " + wrapperRemedy)
+		return errors.New("the State has both a Store and Claim or Write")
 	case s.Store == nil && (s.Claim == nil || s.Write == nil):
-		return errors.New("the State needs a Store, or both Claim and Write; " + wrapperRemedy)
+		return errors.New("the State needs a Store, or both Claim and Write")
 	case s.hasJobs() && s.Store == nil:
 		return errHeaderIgnored
 	case s.hasJobs() && s.handlers.err != nil:
@@ -80,16 +74,6 @@ func (s *State[T]) storeCheck() func(context.Context) error {
 type funcStore[T any] struct{ state *State[T] }
 
 func (f funcStore[T]) Claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (T, error) {
-	defer func() {
-		// Claim may call the nil Claim of another State, which validate cannot see.
-		switch p := recover().(type) {
-		case nil:
-		case runtime.Error:
-			panic(fmt.Errorf("%w (%s)", p, wrapperRemedy))
-		default:
-			panic(p)
-		}
-	}()
 	return f.state.Claim(ctx, id, epoch)
 }
 

@@ -35,41 +35,24 @@ func (tallyStore) Write(_ context.Context, _ placement.Identity, _ placement.Epo
 	return tally{Stored: v.Stored}, nil
 }
 
-// A program that wraps the functions of a State with a Store is told what to do instead.
-func TestState_WrappedFunctions(t *testing.T) {
-	const remedy = "replace a wrapper of Claim that only completes the value with State.Prepare, " +
-		"and any other wrapper, such as one that changes the context, with a Store"
-	opened := lookupclient.State[tally]{Store: tallyStore{}}
-	claim := func(ctx context.Context, id placement.Identity, epoch placement.Epoch) (tally, error) {
-		return opened.Claim(ctx, id, epoch)
-	}
-	write := func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v tally) error {
-		return opened.Write(ctx, id, epoch, v)
-	}
+func TestState_NeedsEitherStoreOrFunctions(t *testing.T) {
+	functions := counter(nil)
+	store := struct{ lookupclient.Store[int] }{}
 	bubble(t, 1, func(t *testing.T, w *world) {
 		client := w.client("client")
-		join := func(s *lookupclient.State[tally]) (*lookupclient.Member, error) {
-			kinds := map[string]lookupclient.Kind{"cart": s.Kind(lookupclient.Kind{})}
-			return client.Join(t.Context(), lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: kinds})
-		}
-		for name, s := range map[string]*lookupclient.State[tally]{
-			"Claim":       {Store: opened.Store, Claim: claim},
-			"Write":       {Store: opened.Store, Write: write},
-			"a new State": {Claim: opened.Claim, Write: write},
+		for name, s := range map[string]*lookupclient.State[int]{
+			"Store and Claim": {Store: store, Claim: functions.Claim},
+			"Store and Write": {Store: store, Write: functions.Write},
+			"only Claim":      {Claim: functions.Claim},
+			"only Write":      {Write: functions.Write},
 		} {
-			if _, err := join(s); !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), remedy) {
-				t.Errorf("%s: got %v, want ErrInvalid with the remedy", name, err)
+			kinds := map[string]lookupclient.Kind{"cart": s.Kind(lookupclient.Kind{})}
+			_, err := client.Join(t.Context(), lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: kinds})
+			if !errors.Is(err, lookupclient.ErrInvalid) {
+				t.Errorf("%s: got %v, want ErrInvalid", name, err)
 			}
 		}
 	})
-
-	defer func() {
-		if err, _ := recover().(error); err == nil || !strings.Contains(err.Error(), remedy) {
-			t.Errorf("a new State around both: got the panic %v, want the remedy", err)
-		}
-	}()
-	both := &lookupclient.State[tally]{Claim: claim, Write: write}
-	_ = both.Kind(lookupclient.Kind{}).Activate(t.Context(), &lookupclient.Activation{Epoch: 1})
 }
 
 func TestState_KeepWritten(t *testing.T) {
