@@ -271,8 +271,9 @@ func (a *Activation) withJobsAlarm(deadline time.Time) (time.Time, error) {
 	return deadline, err
 }
 
-// receive stores a delivery of messages. The caller must be a handler of the activation.
-func (a *Activation) receive(ctx context.Context, d jobs.Delivery) (jobs.Ack, error) {
+// Receive stores a delivery of messages. The caller must be a handler of the activation.
+func (p privateActivation) Receive(ctx context.Context, d jobs.Delivery) (jobs.Ack, error) {
+	a := p.a
 	if !a.kind.hasJobs() {
 		return jobs.Ack{}, fmt.Errorf("in the receiver's release, kind %s has no messages", a.Identity.Kind)
 	}

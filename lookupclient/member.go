@@ -12,16 +12,18 @@ import (
 
 	"github.com/berth/berth/internal/bootclock"
 	"github.com/berth/berth/internal/busiest"
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
 	"github.com/berth/berth/lookupclient/internal/deadlock"
-	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
 
 // MemberConfig configures a [Member].
 type MemberConfig struct {
+	memberConfigView
+
 	// Name identifies the member, and is required. Keep it stable across restarts, so that the
 	// member is chosen again for the identities that it had. If two processes use the same name,
 	// the newer one supersedes the older, which gets no more placements.
@@ -95,7 +97,7 @@ type MemberConfig struct {
 	// Now replaces [BootClock] in tests. It returns the time since an arbitrary fixed point.
 	Now func() time.Duration
 
-	deliver jobhook.Deliver // nil unless a service.Service runs the member
+	deliver jobs.Deliver // nil unless a service.Service runs the member
 }
 
 func (c *MemberConfig) description() placement.Member {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/jobs"
-	"github.com/berth/berth/lookupclient/internal/jobhook"
+	"github.com/berth/berth/internal/private"
 )
 
 // This file has what the jobs of all keys of a member share.
@@ -13,17 +13,19 @@ import (
 // jobDrainTime is how long Leave lets running jobs finish.
 const jobDrainTime = 9500 * time.Millisecond
 
-func init() {
-	jobhook.SetNextRow = func(state any, next jobhook.NextRow) { state.(anyState).setNextRow(next) }
-	jobhook.SetDeliver = func(config any, deliver jobhook.Deliver) bool {
-		c := config.(*MemberConfig)
-		c.deliver = deliver
-		return c.hasJobs()
-	}
-	jobhook.Receive = func(ctx context.Context, a any, d jobs.Delivery) (jobs.Ack, error) {
-		return a.(*Activation).receive(ctx, d)
-	}
-}
+type memberConfigView = private.View[privateMemberConfig]
+
+// privateMemberConfig has the methods of a [MemberConfig] that only package service may call.
+type privateMemberConfig struct{ c *MemberConfig }
+
+// For is for [private.Of].
+func (privateMemberConfig) For(c *MemberConfig) privateMemberConfig { return privateMemberConfig{c} }
+
+// HasJobs reports whether the State of any kind has jobs or messages.
+func (p privateMemberConfig) HasJobs() bool { return p.c.hasJobs() }
+
+// SetDeliver lets the member send messages through deliver.
+func (p privateMemberConfig) SetDeliver(deliver jobs.Deliver) { p.c.deliver = deliver }
 
 func (k *Kind) hasJobs() bool { return k.state != nil && k.state.hasJobs() }
 

@@ -46,9 +46,9 @@ type StoredJob struct {
 // That is [ErrInvalid] unless package sqlstate has returned s.
 func (s *State[T]) List(ctx context.Context, kind string) iter.Seq2[StoredKey[T], error] {
 	return func(yield func(StoredKey[T], error) bool) {
-		err := s.visitRows(ctx, kind, false, func(row *jobhook.Row) bool {
+		err := s.visitRows(ctx, kind, false, func(row *jobhook.Row[T]) bool {
 			item, err := s.storedKeyOf(kind, row)
-			hasOnlyReceipts := err == nil && row.Value == nil && len(item.Jobs) == 0
+			hasOnlyReceipts := err == nil && !row.HasValue && len(item.Jobs) == 0
 			return hasOnlyReceipts || yield(item, err)
 		})
 		if err != nil {
@@ -57,13 +57,13 @@ func (s *State[T]) List(ctx context.Context, kind string) iter.Seq2[StoredKey[T]
 	}
 }
 
-func (s *State[T]) storedKeyOf(kind string, row *jobhook.Row) (StoredKey[T], error) {
+func (s *State[T]) storedKeyOf(kind string, row *jobhook.Row[T]) (StoredKey[T], error) {
 	id, item := placement.Identity{Kind: kind, Key: row.Key}, StoredKey[T]{Key: row.Key}
 	h, err := parseHeader(row.Header)
 	if err = cmp.Or(err, row.Err); err != nil {
 		return item, fmt.Errorf("list %v: %w", id, err)
 	}
-	item.Value, _ = row.Value.(T)
+	item.Value = row.Value
 	if s.Prepare != nil {
 		s.Prepare(id, &item.Value)
 	}
@@ -94,7 +94,7 @@ func (s *State[T]) Sweep(ctx context.Context, client *Client, kind string) (acti
 	var placing errgroup.Group
 	placing.SetLimit(sweepConcurrency)
 	var placed atomic.Int64
-	err = s.visitRows(ctx, kind, true, func(row *jobhook.Row) bool {
+	err = s.visitRows(ctx, kind, true, func(row *jobhook.Row[T]) bool {
 		if h, err := parseHeader(row.Header); err == nil && !h.hasEntries() {
 			return true
 		}
@@ -113,7 +113,7 @@ func (s *State[T]) Sweep(ctx context.Context, client *Client, kind string) (acti
 }
 
 // visitRows calls visit for the rows of a kind, until that returns false.
-func (s *State[T]) visitRows(ctx context.Context, kind string, needsHeader bool, visit func(*jobhook.Row) bool) error {
+func (s *State[T]) visitRows(ctx context.Context, kind string, needsHeader bool, visit func(*jobhook.Row[T]) bool) error {
 	if err := placement.ValidateKind(kind); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}

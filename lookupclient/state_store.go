@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/lookupclient/internal/roundtrip"
 	"github.com/berth/berth/placement"
 )
@@ -58,8 +57,6 @@ func (s *State[T]) store() Store[T] {
 }
 
 func (s *State[T]) hasJobs() bool { return s.handlers != nil }
-
-func (s *State[T]) setNextRow(next jobhook.NextRow) { s.nextRow = next }
 
 func (s *State[T]) storeID() string { return s.store().ID() }
 

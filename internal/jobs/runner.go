@@ -72,10 +72,12 @@ func (a Attempt) Summary() string {
 	return "a job has failed, and will be retried"
 }
 
+// Deliver passes a delivery to the owner of its receiver, as [Post.Deliver] does.
+type Deliver func(ctx context.Context, d Delivery) (Ack, error)
+
 // Config connects a [Runner] to its process.
 type Config struct {
-	// Deliver passes a delivery to the owner of its receiver, as [Post.Deliver] does.
-	Deliver func(ctx context.Context, d Delivery) (Ack, error)
+	Deliver Deliver
 	// Observe gets each attempt. It must not block.
 	Observe func(Attempt)
 }

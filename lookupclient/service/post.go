@@ -6,8 +6,8 @@ import (
 	"net/http"
 
 	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/placement"
 )
@@ -24,7 +24,8 @@ func (s *Service) openPost(client *lookupclient.Client, config *lookupclient.Mem
 		}
 		return values, err
 	})
-	if hasJobs := jobhook.SetDeliver(config, post.Deliver); hasJobs {
+	private.Of(config).SetDeliver(post.Deliver)
+	if private.Of(config).HasJobs() {
 		labels := map[string]string{}
 		maps.Copy(labels, config.Labels)
 		labels[jobs.Label] = post.LabelValue()
@@ -37,7 +38,7 @@ func (s *Service) openPost(client *lookupclient.Client, config *lookupclient.Mem
 // have no user's credentials, before they reach any middleware.
 func (s *Service) serveDeliveries(trust *peertls.Trust, next http.Handler) http.Handler {
 	routed := s.Router().Handler(jobs.ReceiverOf, func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
-		jobs.Serve(w, req, func(ctx context.Context, d jobs.Delivery) (jobs.Ack, error) { return jobhook.Receive(ctx, a, d) })
+		jobs.Serve(w, req, private.Of(a).Receive)
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch {

@@ -12,9 +12,9 @@ import (
 
 // lister returns the function through which the State lists its rows. Each statement reads one row, so a
 // listing holds no connection while the application handles a row, and needs little memory.
-func (s *store[T]) lister(db *sqlpool.DB) jobhook.NextRow {
+func (s *store[T]) lister(db *sqlpool.DB) jobhook.NextRow[T] {
 	type found struct{ identity, column sql.NullString }
-	return func(ctx context.Context, after placement.Identity, needsHeader bool) (*jobhook.Row, error) {
+	return func(ctx context.Context, after placement.Identity, needsHeader bool) (*jobhook.Row[T], error) {
 		prefix, end := after.Kind+"/", after.Kind+"0" // 0 is the byte after the slash
 		pattern := "%"
 		if needsHeader {
@@ -31,8 +31,9 @@ func (s *store[T]) lister(db *sqlpool.DB) jobhook.NextRow {
 			return nil, nil
 		}
 		header, value := splitHeader(next.column)
-		row := &jobhook.Row{Key: next.identity.String[len(prefix):], Header: header}
+		row := &jobhook.Row[T]{Key: next.identity.String[len(prefix):], Header: header}
 		if !needsHeader && value.Valid {
+			row.HasValue = true
 			row.Value, row.Err = decode[T](value, s.schema)
 		}
 		return row, nil

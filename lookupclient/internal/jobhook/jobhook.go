@@ -1,12 +1,11 @@
-// Package jobhook connects the jobs of a lookupclient.State to packages sqlstate and service, without
-// adding to the API that applications see.
+// Package jobhook has the types by which a lookupclient.State and package sqlstate exchange what the public
+// interface Store lacks: the headers of rows, which have their jobs and messages, and the rows of a listing.
 package jobhook
 
 import (
 	"context"
 	"sync/atomic"
 
-	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/placement"
 )
 
@@ -33,26 +32,15 @@ func HeaderOf(ctx context.Context) *Header {
 }
 
 // Row is a row that was read without a claim.
-type Row struct {
+type Row[T any] struct {
 	Key    string
 	Header string // as in [Header.JSON]
-	Value  any    // of the State's type; nil if the row has only a header
-	Err    error  // why the value cannot be decoded
+	// HasValue is false if the row has only a header, or if the caller has asked only for headers.
+	HasValue bool
+	Value    T
+	Err      error // why the value cannot be decoded
 }
 
-// NextRow returns the first row of a kind that follows an identity and is not empty, or nil. With
-// needsHeader, it skips the rows that have no header, and decodes no value.
-type NextRow func(ctx context.Context, after placement.Identity, needsHeader bool) (*Row, error)
-
-// Deliver is [jobs.Config.Deliver].
-type Deliver = func(ctx context.Context, d jobs.Delivery) (jobs.Ack, error)
-
-// Package lookupclient sets these. It would be an import cycle to name its types here.
-var (
-	// SetNextRow lets a *State list its rows.
-	SetNextRow func(state any, next NextRow)
-	// SetDeliver lets the member of a *MemberConfig send messages. It reports whether a kind may send any.
-	SetDeliver func(config any, deliver Deliver) (hasJobs bool)
-	// Receive stores a delivery, in a handler of an *Activation.
-	Receive func(ctx context.Context, activation any, d jobs.Delivery) (jobs.Ack, error)
-)
+// NextRow returns the first row of a kind that follows an identity and is not empty, or nil if there is none.
+// With needsHeader, it skips the rows that have no header, and decodes no value.
+type NextRow[T any] func(ctx context.Context, after placement.Identity, needsHeader bool) (*Row[T], error)
