@@ -3,7 +3,7 @@
 // An [Agent] has two halves. The frontend matches each request to a route, and passes it to package
 // httproute, which forwards it to the owner's agent or runs it inside this member. The supervisor
 // runs the service as a child process. Each run of the service has its own member, and both end
-// before the next run starts. run.go has the states of a run.
+// before the next run starts. run.go has the phases of a run, and stop.go the steps of its stop.
 //
 // Package routes finds a request's key, package service runs the processes, and package keys has one
 // record for each key. keys/release.go says why a key is released, and plan.go how long a stop takes.

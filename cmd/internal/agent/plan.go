@@ -3,7 +3,8 @@ package agent
 import "time"
 
 // This file turns the flags into the time limits of a stop, by the priorities in the package's
-// documentation. The examples use the defaults for all flags that they do not name.
+// documentation. stop.go shows which step has which limit. The examples use the defaults for all flags
+// that they do not name.
 
 // The defaults of --stop-timeout and --leave-timeout.
 const StopTimeoutDefault, LeaveTimeoutDefault = 10 * time.Second, 30 * time.Second
@@ -31,8 +32,9 @@ type StopPlan struct {
 	// Step is --stop-timeout: the time for a request, for a deactivate hook without progress, and for
 	// the service's exit.
 	Step time.Duration
-	// SavesOnExit indicates that the keys wait for the service's exit. --leave-rate promises a gradual
-	// release, and such keys are released together.
+	// SavesOnExit selects [run.stopTogether], in which all keys wait for the service's exit, instead of
+	// [run.stopKeyByKey]. A service without hooks needs that to save its keys. But --leave-rate promises a
+	// gradual release, so it turns SavesOnExit off too.
 	SavesOnExit bool
 }
 

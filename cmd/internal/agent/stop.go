@@ -2,246 +2,113 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
-	"net/http"
-	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/berth/berth/cmd/internal/agent/keys"
 	"github.com/berth/berth/cmd/internal/agent/service"
-	"github.com/berth/berth/lookupclient"
 )
 
-// This file has the states of a graceful stop that follow the linger.
+// This file has the graceful stop of a run, which precedes both a shutdown of the agent and a restart of
+// the service. There are two lists of steps, and [run.execute] chooses one by [StopPlan.SavesOnExit].
+//
+// A step that waits returns as soon as it has nothing left to wait for, and at the latest at the point of
+// the [StopPlan] that it gets as an argument. The times in the comments are those of the default flags.
+// Once the service has been killed, the remaining steps no longer wait.
+//
+// stop_drain.go has the steps during which the keys are still served, and stop_keys.go and
+// stop_rejected.go those that stop and save the keys.
 
-const (
-	// longRequest is the age at which a request that a draining run has admitted counts as long.
-	longRequest = time.Second
-	// keyStopTime lets the keys stop and quick requests finish, even if the save is due.
-	keyStopTime = 90 * time.Millisecond
-	// abortInterval is how often a run whose saves are due looks for requests that delay them.
-	abortInterval = 100 * time.Millisecond
-)
-
-var errSaveIsDue = errors.New("the rest of --leave-timeout is needed to save the key")
-
-// drain serves the keys while jobs and long requests run, because a stopped key would have to wait for them.
-func (r *run) drain() (runState, error) {
+// stopTogether stops a service that saves its keys on SIGTERM. The member keeps all keys until the service
+// has exited, so that no next owner loads a key before its save. All keys are unavailable meanwhile, so
+// they are served for as long as any request would delay the exit anyway.
+func (r *run) stopTogether() error {
+	// Let keys finish by themselves within --linger. The points of the plan count from the end of this step.
+	r.cordonAndLinger(func() bool { return !r.keys.CanFinish() })
 	r.stopBegan = r.linger.leaveStart()
-	if r.plan.SavesOnExit { // a request without a key would delay all keys
-		r.proxy.stopping.Store(true)
-	}
+
+	// Until Serve (9.5s), keep serving the keys while the running work finishes. New requests without a key
+	// go to other agents, because a long one would delay the exit, and so all keys.
+	r.proxy.stopping.Store(true)
 	r.cordon()
-	r.finishJobs()
-	begin := time.Now()
-	for changed := true; changed && !r.hooks.stuck.Load(); {
-		changed = r.waitForChange(r.drainTimeLeft(begin))
-	}
-	r.finishCreations(begin)
-	return stateLeaving, nil
-}
+	r.finishJobs(r.plan.Serve)
+	drainBegan := r.drain(r.plan.Serve, func(*service.Request) bool { return true })
+	r.finishCreations(r.plan.Serve)
 
-// finishJobs waits for the running jobs, which the stop of their keys would abort.
-func (r *run) finishJobs() {
-	select {
-	case <-r.jobs.runner.Drain():
-	case <-time.After(r.until(r.plan.Serve)):
-	case <-r.service.Retired.Done(): // waiting gains nothing
-	}
-}
-
-// finishCreations waits for the running requests that may create a key, because a member that stops its
-// keys takes no new one. Those that were running at begin get as much time as any other request. So if
-// they outlast Serve, the run stops the keys instead of the member.
-func (r *run) finishCreations(begin time.Time) {
-	noneBefore := func(at time.Time) func() bool {
-		mayCreate := func(q *service.Request) bool {
-			return !q.Begin.After(at) && q.Responded.Load() == nil && accessOf(q.HTTP).target.Creation != nil
-		}
-		return func() bool {
-			return r.service.Retired.Err() != nil || (r.keys.Counts().Creations == 0 && !r.service.Requests.Any(mayCreate))
-		}
-	}
-	r.wait(r.until(max(r.plan.Serve, min(requestMargin, r.plan.Save))), noneBefore(time.Now()))
-	if noneBefore(begin)() {
-		return
-	}
-	r.prepareKeyStops()
-	for a := range maps.Collect(r.keys.All) {
-		a.Stop()
-	}
-	r.wait(r.until(r.plan.Save), noneBefore(begin))
-}
-
-// drainTimeLeft returns how much longer the keys may be served. That ends with the last request that
-// was running at begin. It also ends once a later request is long: such requests then overlap, and
-// waiting for them gains nothing. A GET without a response is no sign of that: it may be a poll that
-// the next request ends.
-func (r *run) drainTimeLeft(begin time.Time) time.Duration {
-	left, waits := r.until(r.plan.Serve), false
-	for q := range r.service.Requests.All {
-		isKeyed, responded := q.Activation != nil, q.Responded.Load()
-		isGet := isKeyed && q.HTTP.Method == http.MethodGet
-		mayBePoll := isGet && responded == nil
-		switch {
-		case isKeyed && (q.Subscribed.Load() || r.service.Retired.Err() != nil): // waiting gains nothing
-		case mayBePoll && r.config.RepeatGetAfter > 0: // it moves with its key
-		case !q.Begin.After(begin):
-			waits = waits || mayBePoll || r.plan.SavesOnExit
-		case !isGet:
-			left = min(left, longRequest-time.Since(q.Begin))
-		case responded != nil:
-			left = min(left, longRequest-time.Since(*responded))
-		}
-	}
-	if !waits {
-		return 0
-	}
-	return left
-}
-
-// leave stops all keys, and lets the running requests finish.
-func (r *run) leave() (runState, error) {
-	begin := time.Now()
-	r.prepareKeyStops()
-	r.member.EndLinger()
-	r.beginLeave()
-	allHeld := func() bool { return r.plan.SavesOnExit && r.keys.Counts().InState[keys.Serving] == 0 }
-	if allHeld() { // there is none, but one may be about to start
-		r.wait(keyStopTime, r.hasLeft.Load)
-	}
-	keysStopped := func() bool { return allHeld() || r.allPostponed() || r.hasLeft.Load() || r.hooks.stuck.Load() }
-	saveIsDue := time.Now().Add(max(r.until(r.plan.Save), keyStopTime))
-	// A key's hook waits for its running requests, so the time for the hooks counts from their end.
-	wasRunning := func(q *service.Request) bool { return !q.Begin.After(begin) }
-	r.wait(r.until(r.plan.hookDelay()), func() bool { return keysStopped() || !r.service.Requests.Any(wasRunning) })
-	hooksEnd := time.Now().Add(r.plan.releaseLimit())
-	inTime := r.wait(time.Until(saveIsDue), keysStopped)
-	if !inTime && !r.plan.SavesOnExit {
-		r.awaitLateKeys(hooksEnd, keysStopped)
-		r.awaitRelease(0, keysStopped)
-	}
-	if r.hooks.stuck.Load() {
-		return stateRescuing, nil
-	}
-	r.saveRejectedKeys()
+	// Stop the keys without releasing them. Until Save (20s), wait for the last requests.
+	r.holding.Store(true)
+	r.leave(drainBegan, r.plan.Save)
+	r.awaitHeldKeys(r.plan.Save)
 	r.wait(r.until(r.plan.Save), r.hasNoKeylessRequest)
-	return stateTerminating, nil
+
+	// The exit is the save, so it may use all the time that the requests have left (until 27s). The
+	// member then releases the keys by End (30s).
+	return r.terminateAndRelease(r.plan.End - releaseTime)
 }
 
-// prepareKeyStops must precede the stop of the keys.
-func (r *run) prepareKeyStops() {
-	r.holding.Store(r.plan.SavesOnExit)
-	r.proxy.stopping.Store(true) // a later request without a key would get less than a step
-	r.postponeRejectedKeys()
-}
+// stopKeyByKey stops a service with hooks or --leave-rate. The member releases each key as soon as its last
+// request and its deactivate hook have ended, so a long request delays only its own key. The service gets
+// SIGTERM afterwards.
+func (r *run) stopKeyByKey() error {
+	// Let keys finish by themselves within --linger. The points of the plan count from the end of this step.
+	r.cordonAndLinger(r.keys.HasOnlyRejected)
+	r.stopBegan = r.linger.leaveStart()
 
-// runKey implements [lookupclient.Kind.Run] without hooks. The member releases a key only after it
-// has returned, so the service can save on SIGTERM before the next owner loads.
-func (r *run) runKey(a *lookupclient.Activation) {
-	r.keys.Set(a, keys.Serving)
-	defer r.keys.Set(a, keys.Dropped)
-	<-a.Context().Done() // follows the key's last request
-	if r.holding.Load() {
-		r.keys.Set(a, keys.Held)
-		select {
-		case <-r.exited.Done():
-		case <-r.service.Context.Done():
-			_ = r.service.Wait() // if it survives, the member is closed by now
-		}
+	// Until Serve (9.5s), keep serving the keys while jobs finish, and while a running request may be a poll.
+	r.cordon()
+	r.finishJobs(r.plan.Serve)
+	drainBegan := r.drain(r.plan.Serve, mayBePoll)
+	r.finishCreations(r.plan.Serve)
+
+	// Stop, save and release the keys. From Save (20s) on, requests that delay a save are aborted. The
+	// service is killed if keys remain after releaseLimit (30s from the end of the running requests).
+	leaveBegan := r.leave(drainBegan, r.plan.Save)
+	r.awaitSavedKeys(leaveBegan, r.plan.Save, r.plan.releaseLimit())
+	if r.hooks.stuck.Load() {
+		return r.rescue()
 	}
+
+	// Save the keys that have only had rejections, by lastTurn (25.5s) at the latest. Requests without a key
+	// have until Save.
+	r.saveRejectedKeys(r.plan.lastTurn())
+	r.wait(r.until(r.plan.Save), r.hasNoKeylessRequest)
+
+	// The exit gets only its Step (10s). The member then releases the rejected keys that have had no hook.
+	return r.terminateAndRelease(0)
 }
 
-// awaitLateKeys waits for the keys that are left when the save is due. A key is served until its turn
-// to stop, so it may have admitted a request only just now.
-func (r *run) awaitLateKeys(deadline time.Time, done func() bool) {
-	for !done() && time.Now().Before(deadline) && r.service.Context.Err() == nil {
-		allowed := min(r.plan.Step+requestMargin, r.plan.Save) // no more than a request that ran at the signal
-		if r.until(r.plan.lastTurn()) <= 0 {
-			allowed = requestMargin
-		}
-		r.abortRequests(allowed)
-		r.wait(min(abortInterval, time.Until(deadline)), done)
-	}
-}
-
-// abortRequests ends the requests that have had the allowed time, and keep stopped keys from their saves.
-func (r *run) abortRequests(allowed time.Duration) {
-	for q := range r.service.Requests.All {
-		if q.Activation == nil || time.Since(q.Begin) < allowed {
-			continue
-		}
-		select {
-		case <-q.Activation.Stopping():
-			q.Abort(errSaveIsDue)
-		default:
-		}
-	}
-}
-
-// rescue saves what can be saved before the kill that frees a stuck key.
-func (r *run) rescue() (runState, error) {
-	kill := func() { r.service.Kill(context.Cause(r.service.Retired)) }
-	deadline := r.stopBegan.Add(r.plan.Step + r.plan.releaseLimit()) // the stuck key has taken a step
-	defer time.AfterFunc(time.Until(deadline), kill).Stop()
-	var saved atomic.Bool
-	var saving sync.WaitGroup
-	defer saving.Wait()
-	saving.Go(func() {
-		r.hooks.saveAll()
-		saved.Store(true)
-		r.keys.Notify()
-	})
-	if !r.wait(r.until(r.plan.Save), saved.Load) {
-		r.awaitLateKeys(deadline, saved.Load)
-	}
-	r.saveRejectedKeys()
-	r.wait(r.plan.Step, r.hasNoKeylessRequest)
-	kill()
-	return stateEnded, r.stopResult()
-}
-
-// terminate sends SIGTERM, and waits for the service to exit.
-func (r *run) terminate() (runState, error) {
+// terminateAndRelease sends SIGTERM to the service, and kills it unless it exits by the point exitBy, or
+// within a Step if that is later. It then lets the member release the keys that have waited for the exit.
+// That may take until End, and at least releaseTime.
+func (r *run) terminateAndRelease(exitBy time.Duration) error {
 	if r.service.Context.Err() != nil {
-		return stateEnded, r.stopResult()
+		return r.stopResult()
 	}
 	r.detach()
-	limit := r.plan.Step
-	if r.plan.SavesOnExit { // the exit is the save, so it may use what the requests have left
-		limit = max(limit, r.until(r.plan.End-releaseTime))
-	}
+	limit := max(r.plan.Step, r.until(exitBy))
 	killed, err := r.service.Terminate(limit)
 	if killed {
 		r.report.log.Error("killed the service, which did not exit after SIGTERM and may not have saved; "+
 			"if it needs longer, raise --stop-timeout", "waited", limit.Round(time.Millisecond))
 	}
-	if err != nil {
-		return stateEnded, err
+	if err != nil { // a process has survived SIGKILL, and may still act for the keys
+		return err
 	}
-	return stateReleasing, nil
-}
-
-// release releases the keys that were held for the service's exit.
-func (r *run) release() (runState, error) {
 	r.setExited()
 	if r.member != nil {
 		r.awaitRelease(max(releaseTime, r.until(r.plan.End)), r.hasLeft.Load)
 	}
-	return stateEnded, r.stopResult()
+	return r.stopResult()
 }
 
-// awaitRelease kills the service unless done reports true within limit.
+// awaitRelease kills the service, which also closes the member, unless done reports true within limit.
 func (r *run) awaitRelease(limit time.Duration, done func() bool) {
 	if !r.wait(limit, done) {
 		r.service.Kill(fmt.Errorf("--leave-timeout %v has passed", r.config.LeaveTimeout))
 	}
 }
 
-// stopResult returns the result of a run that has tried to stop gracefully.
+// stopResult returns the result of a run that has tried to stop gracefully. Unless the agent is shutting
+// down, that is the reason why the service was retired, by which the supervisor decides on a restart.
 func (r *run) stopResult() error {
 	if r.shutdown.Err() == nil {
 		return context.Cause(r.service.Retired)
@@ -252,29 +119,16 @@ func (r *run) stopResult() error {
 	return nil
 }
 
-// beginLeave calls Member.Leave in the background, once. A kill closes the member, which ends it.
-func (r *run) beginLeave() {
-	if r.isLeaving {
-		return
-	}
-	r.isLeaving = true
-	go func() {
-		if err := r.member.Leave(context.Background()); err != nil {
-			r.service.Kill(err)
-		}
-		r.hasLeft.Store(true)
-		r.keys.Notify()
-	}()
-}
-
 func (r *run) hasNoKeylessRequest() bool {
 	return !r.service.Requests.Any(func(q *service.Request) bool { return q.Activation == nil })
 }
 
-// until returns the time that is left until a point of the plan.
+// until returns the time that is left until a point of the plan. It is negative once the point has passed.
 func (r *run) until(point time.Duration) time.Duration { return time.Until(r.stopBegan.Add(point)) }
 
-// wait reports whether done has become true within limit, and before a kill.
+// wait waits until done reports true, and returns false if limit passes or the service is killed first. It
+// calls done again only after a signal of the table of keys, so whatever changes done's result must call
+// the table's Notify.
 func (r *run) wait(limit time.Duration, done func() bool) bool {
 	for deadline := time.Now().Add(limit); !done(); {
 		if !r.waitForChange(time.Until(deadline)) {

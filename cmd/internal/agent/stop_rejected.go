@@ -39,22 +39,22 @@ func (r *run) allPostponed() bool {
 	return n.InState[keys.Postponed] > 0 && n.InState[keys.Postponed] == n.Total()
 }
 
-// saveRejectedKeys gives the rejected keys turns for a limited time, because the service may have more
-// to save on SIGTERM. The others get no hook, and are released after its exit.
-func (r *run) saveRejectedKeys() {
+// saveRejectedKeys lets the deactivate hooks of the rejected keys begin, but only for a limited time, because
+// the service may have more to save on SIGTERM. The keys that get no hook are released after its exit.
+func (r *run) saveRejectedKeys(by time.Duration) {
 	defer r.warnOfSkippedSaves()
 	allSaved := func() bool { return r.keys.Counts().InState[keys.Postponed] == 0 }
-	if allSaved() || r.until(r.plan.lastTurn()) <= 0 {
+	if allSaved() || r.until(by) <= 0 {
 		return
 	}
 	r.hooks.turns.pauseRejected(false)
 	if r.config.notFoundMax() > 0 {
 		notFoundSaved := func() bool { return r.keys.Counts().NotFound == 0 }
-		r.wait(min(r.plan.Step, r.until(r.plan.lastTurn())), notFoundSaved)
+		r.wait(min(r.plan.Step, r.until(by)), notFoundSaved)
 	}
-	r.wait(min(r.rejectedSaveTime(), r.until(r.plan.lastTurn())), allSaved)
+	r.wait(min(r.rejectedSaveTime(), r.until(by)), allSaved)
 	r.hooks.turns.pauseRejected(true)
-	r.wait(min(r.plan.Step, r.until(r.plan.lastTurn())), r.hooks.turns.isIdle)
+	r.wait(min(r.plan.Step, r.until(by)), r.hooks.turns.isIdle) // for the hooks that have begun
 }
 
 // rejectedSaveTime returns how long the hooks of rejected keys may begin from now. Only a

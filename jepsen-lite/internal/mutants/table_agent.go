@@ -29,7 +29,7 @@ func agentMutants() []Mutant {
 		{
 			Name: "released-before-sigterm", About: "an agent releases its keys before a service without hooks has saved them",
 			Scenario: "agents",
-			patches:  []patch{{agent + "/stop.go", "if r.holding.Load() {", "if false {"}},
+			patches:  []patch{{agent + "/stop_keys.go", "if r.holding.Load() {", "if false {"}},
 		},
 		{
 			Name: "declared-before-exit", About: "an agent declares an incarnation stopped while its processes run (A3)",

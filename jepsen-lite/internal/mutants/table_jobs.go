@@ -241,7 +241,7 @@ var agentJobRules = []jobRule{
 	},
 	{
 		"stop-aborts-jobs", "a graceful stop does not wait for running jobs", "TestJobs_StopServesKeysWhileJobsFinish",
-		"stop.go", "\tr.finishJobs()\n", "",
+		"stop_drain.go", "finishJobs(by time.Duration) {\n", "finishJobs(by time.Duration) {\n\tif true {\n\t\treturn\n\t}\n",
 	},
 	{
 		"closed-link-is-outage", "a job that kills its worker runs every 4 s", "TestJobs_ClosedLinkBacksOff",
