@@ -79,6 +79,28 @@ func TestLink_LendsRightForDeadline(t *testing.T) {
 	})
 }
 
+// A borrower that gets a request of its own during its recall keeps the right, and its link.
+func TestLink_OwnRequestEndsRecall(t *testing.T) {
+	runLab(t, func(l *lab) {
+		var epochs sync.Map
+		a := l.newLinkAgent("a1", &epochs).start()
+		rival := a.openState("rival", docState, noDeadline)
+		a.openState("borrower", docState, func(s *fakeState, call link.Frame) link.Frame {
+			if call.Op == link.OpDeadline {
+				s.want("", link.OpServe, link.Frame{TableID: docState.TableID})
+				time.Sleep(time.Second) // the rival recalls the right meanwhile
+				s.want("", link.OpServe, forRequest)
+			}
+			return link.Frame{}
+		})
+		rival.setAlarm(a.activate(&epochs, "1"), time.Second)
+		l.awaitEvent("borrower deadline 1")
+		time.Sleep(100 * time.Millisecond)
+		rival.want(secondProcess, link.OpServe, forRequest)
+		l.wantCount("borrower closed", 0)
+	})
+}
+
 // A forked helper has the newest link, but not the worker's threads.
 func TestLink_LendsRightToWorker(t *testing.T) {
 	runLab(t, func(l *lab) {

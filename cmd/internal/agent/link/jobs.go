@@ -45,7 +45,7 @@ func (s *Server) runJob(ctx context.Context, l *Link, call Frame) (Frame, error)
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	s.mu.Lock()
-	isRecalled, untilRecall := l.isRecalled, l.untilRecall
+	isRecalled, untilRecall := l.right == rightRecalled, l.untilRecall
 	s.mu.Unlock()
 	if isRecalled {
 		return Frame{}, errRecalled

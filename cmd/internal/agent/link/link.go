@@ -38,7 +38,12 @@ type Link struct {
 	lastN uint64
 	calls map[uint64]*openCall // those that have no reply yet
 
-	right // guarded by the server's mutex
+	// The server's mutex guards the remaining fields.
+	tableID     string // the latest that the State has reported
+	right       right
+	work        int             // the unfinished calls of Server.take; they can precede the right
+	untilRecall context.Context // the running jobs end with it
+	stopJobs    context.CancelFunc
 }
 
 // openCall is a call of the agent.
@@ -48,8 +53,7 @@ type openCall struct {
 }
 
 func newLink(ctx context.Context, hello Hello, order int) *Link {
-	l := &Link{Hello: hello, order: order, out: make(chan Frame, 256), calls: map[uint64]*openCall{}}
-	l.tableID = hello.TableID
+	l := &Link{Hello: hello, order: order, tableID: hello.TableID, out: make(chan Frame, 256), calls: map[uint64]*openCall{}}
 	l.untilRecall, l.stopJobs = context.WithCancel(context.Background())
 	l.ctx, l.close = context.WithCancel(ctx)
 	if hello.HasThreads {

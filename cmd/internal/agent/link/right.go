@@ -5,36 +5,47 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
-// This file decides which State may serve a kind, and so keep copies of its rows.
+// This file decides which State may serve a kind. A State that serves keeps copies of the kind's rows in
+// memory, so two of them would miss each other's writes.
 //
-// Many processes can open a State without serving: gunicorn's master, the parent of a reloading
-// server, a script that imports the module. So opening gives no right. A State asks for one at its
-// first call, and keeps it until its link closes.
+// Many processes can open a State without serving: gunicorn's master, the parent of a reloading server, or a
+// script that imports the module. So opening a link gives no right. A State asks for the right at its first
+// call, and keeps it until its link closes.
 //
-// A deadline or a message can arrive before any request. The agent then lends the right to the process
-// that accepts the service's connections: a parent or a forked helper lacks the worker's threads. If it
-// cannot find that process, it takes the newest State. If that was wrong, the first request takes the
-// right away.
+// A deadline or a message can arrive before any request, so the agent must guess which State will serve. It
+// calls the State of the process that accepts the service's connections, because a parent or a forked helper
+// lacks the worker's threads. If it cannot find that process, it calls the newest State. The right that a
+// State gets in this way is only lent. If the guess was wrong, the first request takes the right away.
 
-// handOverTime is how long a State waits for its predecessor to exit, as in a reload.
+// handOverTime is how long a State that asks for the right waits for the previous holder's link to close. In
+// a reload, the next process can start just before the last one has exited.
 const handOverTime = 3 * time.Second
 
-// right is what a link may do.
-type right struct {
-	tableID    string // the latest that the State has reported
-	isServing  bool
-	isLent     bool // it has served only the agent's calls
-	isRecalled bool // it is closed once it has no work
-	work       int  // the callers of Server.Use
+// right is the state of a link's right to serve. [Server.tryGrant] makes all transitions:
+//
+//	From                  Event                                            To
+//	none                  the State asks because of a call of the agent    lent
+//	none, lent, recalled  the State asks because of a request              own
+//	lent                  a rival State asks because of a request          recalled
+//
+// A State gets the right only if no rival holds it. A recalled link gets no new work, and is closed as soon as
+// it has none. Until then it still holds the right, because the next State would miss the writes of that work.
+type right int
 
-	untilRecall context.Context // of the running jobs
-	stopJobs    context.CancelFunc
-}
+const (
+	rightNone right = iota
+	rightLent
+	rightRecalled
+	rightOwn
+)
 
-// grant handles OpServe. The reply has the highest epoch that has ended.
+// grant handles OpServe: it gives a link the right, or fails if a rival still holds the right after
+// handOverTime. The reply contains the kind's highest ended epoch, because the State has not been told of the
+// epochs that ended before it served.
 func (s *Server) grant(ctx context.Context, l *Link, call Frame) (Frame, error) {
 	s.setTable(l, call.TableID)
 	if call.TableID != "" && !s.hasOtherTable(l) {
@@ -60,42 +71,42 @@ func (s *Server) grant(ctx context.Context, l *Link, call Frame) (Frame, error) 
 	}
 }
 
-// tryGrant gives a link the right, or returns the link that must close first.
+// tryGrant gives a link the right, unless a rival holds it. In that case it returns the rival, whose link
+// must close before the caller tries again.
 func (s *Server) tryGrant(l *Link, call Frame) (reply Frame, rival *Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k := s.kind(l.Kind)
-	for _, other := range k.links {
-		// Two States on one table would miss each other's writes, and a key has only one alarm.
-		sharesTable := other.Table == l.Table && other.tableID == l.tableID
-		conflicts := sharesTable || (other.takesAlarms() && l.takesAlarms())
-		if other == l || !other.isServing || other.ctx.Err() != nil || !conflicts {
-			continue
-		}
-		if other.isLent && call.ForRequest {
-			other.recall()
-		}
-		return Frame{}, other
+	if i := slices.IndexFunc(k.links, l.isBlockedBy); i >= 0 {
+		rival = k.links[i]
 	}
-	if call.ForRequest || !l.isServing {
-		l.isLent, l.isRecalled = !call.ForRequest, false
+	switch {
+	case rival == nil && call.ForRequest:
+		l.right = rightOwn
+	case rival == nil && l.right == rightNone:
+		l.right = rightLent
+	case rival != nil && call.ForRequest && rival.right != rightOwn:
+		rival.right = rightRecalled
+		rival.stopJobs()
+		// A request of its own can still end the rival's recall, and it must then be able to run jobs again.
+		rival.untilRecall, rival.stopJobs = context.WithCancel(context.Background())
+		rival.closeIfRecalled()
 	}
-	l.isServing = true
-	return Frame{Epoch: k.endedMax}, nil
+	return Frame{Epoch: k.endedMax}, rival
 }
 
-// recall takes a lent right away. The caller holds the server's mutex.
-func (l *Link) recall() {
-	l.isRecalled = true
-	l.stopJobs()
-	l.untilRecall, l.stopJobs = context.WithCancel(context.Background()) // its own request can still end the recall
-	l.closeIfRecalled()
+// isBlockedBy reports whether other is a rival of l that holds the right. Two States of a kind are rivals if
+// they use the same table, or if both set alarms, because a key has only one alarm. The caller holds the
+// server's mutex.
+func (l *Link) isBlockedBy(other *Link) bool {
+	sharesTable := other.Table == l.Table && other.tableID == l.tableID
+	isRival := other != l && (sharesTable || (other.takesAlarms() && l.takesAlarms()))
+	return isRival && other.right != rightNone && other.ctx.Err() == nil
 }
 
-// closeIfRecalled waits for the link's work, whose writes the next State would otherwise miss. The
-// caller holds the server's mutex.
+// closeIfRecalled completes a recall, unless the link still has work. The caller holds the server's mutex.
 func (l *Link) closeIfRecalled() {
-	if l.isRecalled && l.work == 0 {
+	if l.right == rightRecalled && l.work == 0 {
 		l.close()
 	}
 }
@@ -116,7 +127,7 @@ func (w Wanted) matches(l *Link) bool {
 	lacksDeadline := w.HasDeadline && !l.HasDeadline
 	lacksJobs := w.HasJobs && !l.HasJobs
 	lacksAlarms := w.TakesAlarms && !l.takesAlarms()
-	isOpen := !l.isRecalled && l.ctx.Err() == nil
+	isOpen := l.right != rightRecalled && l.ctx.Err() == nil
 	return isOpen && hasTable && !lacksDeadline && !lacksJobs && !lacksAlarms
 }
 
@@ -181,7 +192,7 @@ func (s *Server) choose(w Wanted, mayLend bool) *Link {
 	for _, l := range s.kind(w.Kind).links {
 		switch {
 		case !w.matches(l):
-		case l.isServing:
+		case l.right != rightNone:
 			return l
 		case mayLend && w.worker != 0 && l.PID == w.worker:
 			ofWorker = l

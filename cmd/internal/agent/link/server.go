@@ -175,7 +175,7 @@ func (s *Server) End(id placement.Identity, epoch placement.Epoch) {
 	s.mu.Lock()
 	k := s.kind(id.Kind)
 	k.endedMax = max(k.endedMax, epoch)
-	serving := slices.DeleteFunc(slices.Clone(k.links), func(l *Link) bool { return !l.isServing })
+	serving := slices.DeleteFunc(slices.Clone(k.links), func(l *Link) bool { return l.right == rightNone })
 	s.mu.Unlock()
 	if len(serving) == 0 {
 		return

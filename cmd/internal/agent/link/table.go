@@ -23,7 +23,7 @@ func (s *Server) AskForTable(ctx context.Context, kind string) (string, error) {
 // TableOf returns the ID of a link's table. A State that has not connected yet must do so.
 func (s *Server) TableOf(ctx context.Context, l *Link) (string, error) {
 	s.mu.Lock()
-	id, isServing := l.tableID, l.isServing
+	id, isServing := l.tableID, l.right != rightNone
 	s.mu.Unlock()
 	if id != "" || isServing {
 		return id, nil
