@@ -8,20 +8,23 @@ import (
 )
 
 const (
-	// alarmHooksBase is how many alarm hooks run at first: half of the threads that the manual suggests.
+	// alarmHooksBase is the initial limit of concurrent alarm hooks. It is half of the threads that the
+	// manual suggests for a service.
 	alarmHooksBase = 8
-	// alarmHooksPause is how long the limit does not grow after a health check had to wait.
+	// alarmHooksPause is how long the limit stops growing after a health check was slow.
 	alarmHooksPause = time.Minute
 )
 
-// alarmTurns limits the alarm hooks of all kinds, so that they leave the service threads for requests.
-// The agent cannot see how many it has:
+// alarmTurns limits the concurrent alarm hooks of all kinds. Many alarms can be due at the same moment, and
+// their hooks must not occupy all threads of the service, which requests need too. The agent does not know
+// how many threads the service has, so the limit adapts:
 //
-//   - Each hook that succeeds while others wait raises the limit by one, so an event loop soon gets
-//     all that are due. Hooks that hang raise nothing.
-//   - If a health check has to wait, the limit becomes half of the running hooks.
-//   - Once no hook runs, the limit is as at first.
-//   - A kind without a running hook always gets a turn, so another kind cannot block it.
+//   - Each hook that succeeds while other hooks wait raises the limit by one. So a service with an event
+//     loop soon runs all hooks that are due, whereas hooks that hang do not raise the limit.
+//   - A slow health check indicates that no thread is free. The limit then falls to half of the running
+//     hooks.
+//   - Once no hook is running, the limit returns to alarmHooksBase.
+//   - A kind without a running hook may always start one, so that another kind's hooks cannot block it.
 //
 // It is safe for concurrent use.
 type alarmTurns struct {
@@ -45,7 +48,8 @@ func newAlarmTurns(slowChecks func() int64) *alarmTurns {
 	return &alarmTurns{slowChecks: slowChecks, limit: alarmHooksBase, runningKind: map[string]int{}}
 }
 
-// await waits for a turn, which the caller must end with finish.
+// await waits until a hook of the kind may run. Unless it returns an error, the caller must call finish
+// after the hook.
 func (t *alarmTurns) await(ctx context.Context, kind string) error {
 	w := &alarmWaiter{kind, make(chan struct{})}
 	t.update(func() { t.waiting = append(t.waiting, w) })
@@ -57,7 +61,7 @@ func (t *alarmTurns) await(ctx context.Context, kind string) error {
 	t.update(func() {
 		if i := slices.Index(t.waiting, w); i >= 0 {
 			t.waiting = slices.Delete(t.waiting, i, i+1)
-		} else { // it has just got its turn
+		} else { // the turn was granted just as ctx ended, so give it back
 			t.count(kind, -1)
 		}
 	})
@@ -73,7 +77,7 @@ func (t *alarmTurns) finish(kind string, succeeded bool) {
 	})
 }
 
-// update makes a change, and then grants the free turns.
+// update calls change under the mutex, and then lets as many waiting hooks run as the limit allows.
 func (t *alarmTurns) update(change func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -89,14 +93,15 @@ func (t *alarmTurns) update(change func()) {
 	})
 }
 
-// adjustLimit applies what has happened since the last change.
+// adjustLimit lowers the limit if a health check has been slow since the last call, and resets the limit if
+// no hook is running.
 func (t *alarmTurns) adjustLimit() {
 	checks := t.slowChecks()
 	switch {
 	case checks != t.seenChecks && t.running > 0:
 		t.limit = min(t.limit, max(t.running/2, 1))
 		t.pausedUntil = time.Now().Add(alarmHooksPause)
-	case t.running == 0: // the last burst says nothing about the next
+	case t.running == 0: // the next burst of alarms may have slower or faster hooks
 		t.limit, t.pausedUntil = alarmHooksBase, time.Time{}
 	}
 	t.seenChecks = checks

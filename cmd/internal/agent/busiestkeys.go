@@ -6,8 +6,8 @@ import (
 	"net/netip"
 )
 
-// serveBusiestKeys responds only to callers on loopback. A key can be a session ID, and the port is open
-// to probes and monitoring without a certificate.
+// serveBusiestKeys lists the keys with the most requests. It responds only to callers on loopback, because
+// a key can be a session ID, and the admin port is open to probes and monitoring without a certificate.
 func (a *Agent) serveBusiestKeys(w http.ResponseWriter, req *http.Request) {
 	caller, err := netip.ParseAddrPort(req.RemoteAddr)
 	if err != nil || !caller.Addr().IsLoopback() {

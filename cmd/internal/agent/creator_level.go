@@ -14,8 +14,8 @@ import (
 
 var errClusterForming = errors.New("not all servers have started yet")
 
-// awaitCreateLevel returns an error unless the cluster has the feature level that --create needs. Like a
-// join, it waits until the cluster can tell, or ctx is done.
+// awaitCreateLevel returns an error unless the cluster has the feature level that --create needs. While the
+// cluster is unreachable, overloaded or still forming, it retries until ctx is done, as a join does.
 func awaitCreateLevel(ctx context.Context, cluster apiv1.ClusterClient, warn func(string, ...any)) error {
 	for {
 		err := checkCreateLevel(ctx, cluster)
@@ -30,12 +30,14 @@ func awaitCreateLevel(ctx context.Context, cluster apiv1.ClusterClient, warn fun
 	}
 }
 
+// checkCreateLevel is one attempt of awaitCreateLevel.
 func checkCreateLevel(ctx context.Context, cluster apiv1.ClusterClient) error {
 	status, err := cluster.Status(ctx, &apiv1.StatusRequest{})
 	if err != nil || status.FeatureLevel >= fsm.PinLevel {
 		return err
 	}
-	// A new cluster gets its level in the log entry that registers the last of its first servers.
+	// A new cluster has a low level until the last of its initial servers has registered, which raises the
+	// level. So if a server has not registered yet, it is too early to reject the cluster.
 	isUnregistered := func(s *apiv1.ServerInfo) bool { return s.FeatureLevel == 0 }
 	if slices.ContainsFunc(status.Servers, isUnregistered) {
 		return errClusterForming

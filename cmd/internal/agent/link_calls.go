@@ -13,14 +13,16 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file connects the links of berth-state to the run's member.
+// This file connects the links of berth-state to the run's member. It handles the calls that the States
+// make, and passes the member's alarms and ended epochs to the States.
 
 const (
-	// alarmTimeout also covers the wait for a thread, or for a turn of the alarm hooks. Each call has
-	// its own, shorter timeout.
+	// alarmTimeout is the member's limit for one alarm. It is long because it includes the wait for a
+	// thread of the State, or for a turn among the alarm hooks. The call itself has the shorter
+	// deadlineTimeout.
 	alarmTimeout = time.Hour
-	// These limit the delay of the call for a deadline that has already passed. The leader would take a
-	// time that is not later than the alarm's for a failure, and back off.
+	// If a key's next deadline has already passed, the agent sets the alarm this far ahead instead. The
+	// leader would take a time that is not later than the current alarm's for a failure, and back off.
 	repeatDelayMin, repeatDelayMax = 50 * time.Millisecond, 10 * time.Second
 	// crashTime is how long the agent may take to notice that the service has exited.
 	crashTime = 2 * time.Second
@@ -28,7 +30,7 @@ const (
 
 var errDeadlineTimeout = errors.New("onDeadline has not finished in time, and was canceled: raise --hook-timeout, or use a job")
 
-// startLinks lets the service's States call this run.
+// startLinks begins to accept the links of the service's States, and connects them to this run.
 func (r *run) startLinks(links *link.Server) {
 	r.links = links
 	r.tables = &tableCheck{announced: map[string]string{}, joined: make(chan struct{})}
@@ -40,12 +42,15 @@ func (r *run) startLinks(links *link.Server) {
 	})
 }
 
-// withLinks adds to a kind what its States need.
+// withLinks returns kind with the callbacks that a State of berth-state needs, in case the service opens
+// one.
 func (r *run) withLinks(name string, kind lookupclient.Kind) lookupclient.Kind {
-	// The member declares its callbacks when it joins, and a State may open later.
+	// Every kind gets this callback, because the member must declare it when it joins, and the service may
+	// open a State only later.
 	kind.Alarm, kind.AlarmTimeout = r.callAlarm, alarmTimeout
 
-	// The member releases a key only after its last callback has returned.
+	// The States must drop their copies of a key before the member releases it. The member does that after
+	// the key's last callback has returned, which is Deactivate with hooks, and otherwise Run.
 	if deactivate := kind.Deactivate; deactivate != nil {
 		kind.Deactivate = func(a *lookupclient.Activation, d lookupclient.Deactivation) {
 			deactivate(a, d)
@@ -59,8 +64,9 @@ func (r *run) withLinks(name string, kind lookupclient.Kind) lookupclient.Kind {
 		r.links.End(a.Identity, a.Epoch)
 	}
 
-	// A service that is not told of a release would serve its old copy when the key returns. No key
-	// returns to an agent that lingers.
+	// A service with neither hooks nor a State does not learn that a key was released, and would serve its
+	// old copy if the key returned. So the default idle timeout does not apply to its keys, except while
+	// the agent lingers: no key returns to an agent that is shutting down.
 	if r.config.IdleTimeoutIsDefault {
 		kind.KeepsIdle = func() bool { return !r.links.Stores(name) && !r.isLingering() }
 	}
@@ -93,7 +99,8 @@ func (r *run) handleLinkCall(ctx context.Context, from *link.Link, call link.Fra
 	return link.Frame{}, fmt.Errorf("the agent has no call %.40q: upgrade the agent before the library", call.Op)
 }
 
-// alarmTimeOf returns the time for the alarm that a frame asks for, or the zero time.
+// alarmTimeOf returns the time for the alarm that a frame asks for: the earlier of the alarms for its
+// deadline and for its jobs. It returns the zero time if the frame has neither.
 func alarmTimeOf(f link.Frame) (at time.Time) {
 	if f.At != 0 {
 		at = time.UnixMilli(f.At)
@@ -107,7 +114,8 @@ func alarmTimeOf(f link.Frame) (at time.Time) {
 	return at
 }
 
-// outlast waits until a key has begun to stop. A request that watches the key would hold up its move.
+// outlast handles [link.OpOutlast]: it waits until a key has begun to stop. The State then ends the key's
+// watches, because a request that kept watching would delay the key's move.
 func (r *run) outlast(ctx context.Context, id placement.Identity, epoch placement.Epoch) error {
 	a := r.keys.Find(id, epoch)
 	if a == nil {
@@ -121,6 +129,7 @@ func (r *run) outlast(ctx context.Context, id placement.Identity, epoch placemen
 	}
 }
 
+// setAlarm makes sure that a key's alarm is no later than at. It fails if the epoch has ended.
 func (r *run) setAlarm(ctx context.Context, id placement.Identity, epoch placement.Epoch, at time.Time) error {
 	a := r.keys.Find(id, epoch)
 	if a == nil {
@@ -131,7 +140,8 @@ func (r *run) setAlarm(ctx context.Context, id placement.Identity, epoch placeme
 	return a.WakeBy(ctx, at)
 }
 
-// callAlarm implements [lookupclient.Kind.Alarm].
+// callAlarm implements [lookupclient.Kind.Alarm]. The alarm goes to the kind's State, or with --alarms to
+// the alarm hook if no State takes alarms.
 func (r *run) callAlarm(ctx context.Context, a *lookupclient.Activation) (time.Time, error) {
 	r.keys.ObserveAlarm(a)
 	if r.config.Alarms && !r.links.TakesAlarms(a.Identity.Kind) {
@@ -139,7 +149,8 @@ func (r *run) callAlarm(ctx context.Context, a *lookupclient.Activation) (time.T
 	}
 	next, err := r.callDeadline(ctx, a)
 	if errors.Is(err, link.ErrNoState) {
-		// A release that lacks the option must not end the alarms of one that has it.
+		// The alarm may have been set by another version of the service, which has the option. A success
+		// would end the alarm, so fail, and let the leader retry.
 		err = errors.New("the service has no State with a deadline or jobs for this kind: " +
 			"open it when the service starts, or set --alarms for a hook")
 	}
@@ -147,14 +158,16 @@ func (r *run) callAlarm(ctx context.Context, a *lookupclient.Activation) (time.T
 		r.hooks.reportFailure("alarm", a.Identity, err)
 	}
 	if errors.Is(err, link.ErrClosed) {
-		// The callback may have crashed the service. The leader suspects the key only if the alarm is
-		// still open when the member is closed.
+		// The link has closed, so the key's callback may have crashed the service. The leader suspects the
+		// key only if its alarm is still running when the member is closed. So give the agent time to
+		// notice the exit.
 		ctxtime.Wait(ctx, crashTime)
 	}
 	return next, err
 }
 
-// callDeadline has a State do what is due, and returns the time for the next call.
+// callDeadline asks a State to handle a key's alarm, and returns the time for the key's next alarm, or the
+// zero time if it needs none.
 func (r *run) callDeadline(ctx context.Context, a *lookupclient.Activation) (time.Time, error) {
 	waiting, stopWaiting := untilStopping(ctx, a, 0)
 	l, finish, err := r.links.Use(waiting, link.Wanted{Kind: a.Identity.Kind, TakesAlarms: true}, link.OpDeadline)
@@ -177,19 +190,22 @@ func (r *run) callDeadline(ctx context.Context, a *lookupclient.Activation) (tim
 	return time.Now().Add(repeatDelay(r.keys.ObservePastDeadline(a, next))), nil
 }
 
-// repeatDelay grows with the time for which a key has kept the same past deadline. Its callback may be
-// handling several deadlines of one moment, or only counting its failures.
+// repeatDelay returns the delay before the next call for a key whose deadline is still in the past. The
+// key's callback may be handling several deadlines of the same moment, which should be quick. Or it may
+// only be counting its failures, which should back off. So the delay grows with the time for which the
+// deadline has stayed the same: it is 1s after 5s, for example.
 func repeatDelay(unchangedFor time.Duration) time.Duration {
 	return min(max(unchangedFor/5, repeatDelayMin), repeatDelayMax)
 }
 
-// deadlineTimeout is how long onDeadline, or the alarm hook, may keep its key's turn.
+// deadlineTimeout returns how long one call of onDeadline, or of the alarm hook, may run.
 func (c *Config) deadlineTimeout() time.Duration { return max(c.HookTimeout, time.Minute) }
 
 var errKeyStops = errors.New("the key is stopping")
 
-// untilStopping returns a context that ends once a key has begun to stop, but not within grace. A stop
-// waits for the key's alarm, which the next owner can as well handle.
+// untilStopping returns a context that ends once a key has begun to stop, but no earlier than after grace.
+// The stop of a key waits for its running alarm. So the alarm should give up, and leave its work to the
+// next owner.
 func untilStopping(ctx context.Context, a *lookupclient.Activation, grace time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {

@@ -21,22 +21,25 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file carries a State's sweep to the owner of each key, because only the owner may write a row
-// or set its alarm. A visit loads the key, which stores the new steps of migrate, and sets the alarm
-// for its deadline or jobs.
+// This file implements the agent's part of a sweep. After a rollout or a restore, a State's sweep finds the
+// rows that need a migration or an alarm. Only a key's owner may write its row or set its alarm, so the
+// agent sends a visit to the owner of each such key. The owner's State loads the key, which runs and stores
+// the missing steps of migrate. The owner then sets the alarm for the key's deadline or jobs.
 
 const (
-	// A visit is a request between agents. Its method keeps it apart from every route of a service, and
-	// the response's header from whatever an older agent or its service responds.
+	// A visit is an HTTP request between agents. It has its own method, so that it cannot collide with a
+	// route of the service. The owner marks its response with headerVisit. A response without that header
+	// comes from something that does not know visits, and is no success, whatever its status.
 	visitMethod, visitPath, headerVisit = "BERTH-VISIT", "/berth/visit", "Berth-Visit"
 
-	visitsMax     = 16 // concurrent ones, for each call of a sweep
+	visitsMax     = 16 // the concurrent visits for one call of OpSweep
 	visitTimeout  = 30 * time.Second
 	visitBytesMax = 4 << 10
 )
 
-// sweep visits some keys, and returns how many visits have failed. v describes the State that sweeps.
-// The owner's must have all that it has.
+// sweep visits the given keys, and returns a reply with the number of visits that have failed. v describes
+// the State that sweeps. A visit fails unless the owner's State has the same table, and at least v's steps
+// and options.
 func (f *frontend) sweep(ctx context.Context, v link.Hello, keys []string) (reply link.Frame) {
 	var mu sync.Mutex
 	var visits errgroup.Group
@@ -91,7 +94,8 @@ func visitedIdentity(req *http.Request) placement.Identity {
 	return placement.Identity{Kind: query.Get("kind"), Key: query.Get("key")}
 }
 
-// serveVisit handles a visit on any port. Only an agent that has placed the key here can send one.
+// serveVisit handles a request with visitMethod, on whichever port it has arrived. It accepts the request
+// only on the port for peers, and with the header by which another agent has routed it to this one.
 func (f *frontend) serveVisit(w http.ResponseWriter, req *http.Request, forPeers bool) {
 	if !forPeers || req.Header[headerRoute] == nil {
 		f.report.respond(w, http.StatusNotImplemented, "only agents send "+visitMethod)
@@ -112,9 +116,10 @@ func (f *frontend) serveVisit(w http.ResponseWriter, req *http.Request, forPeers
 
 var errOtherState = errors.New("its owner has no State with this table and these options: finish the rollout first")
 
+// visitOwned makes the State load a key that this member owns, and sets the key's alarm.
 func (f *frontend) visitOwned(req *http.Request, a *lookupclient.Activation) error {
 	f.keys.Admit(a)
-	defer f.keys.EndIfUnused(a) // or a sweep would fill the cluster
+	defer f.keys.EndIfUnused(a) // otherwise a sweep would leave every stored key active
 	var v link.Hello
 	if err := json.NewDecoder(io.LimitReader(req.Body, visitBytesMax)).Decode(&v); err != nil {
 		return fmt.Errorf("invalid visit: %w", err)
@@ -145,8 +150,9 @@ func (f *frontend) visitOwned(req *http.Request, a *lookupclient.Activation) err
 		return err
 	}
 	if hasDueJob := reply.JobsAt != 0 && reply.JobsAt <= time.Now().UnixMilli(); hasDueJob {
-		f.keys.ObserveAlarm(a) // a release would abort it
+		f.keys.ObserveAlarm(a) // keeps the key, because its release would abort the job
 	}
-	// A read only warns if it cannot set the alarm. If it has set it, this makes no call to the cluster.
+	// The State has already tried to set the alarm during its load, but only logs a failure, and the sweep
+	// must report one. If the State has succeeded, WakeBy makes no call to the cluster.
 	return a.WakeBy(ctx, at)
 }

@@ -15,28 +15,32 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file keeps instances with different tables from serving one kind: a key that moved would find
-// another value. A member announces the ID of each kind's table in a label, as one with sqlstate does,
-// and the oldest member decides.
+// This file keeps instances that use different tables from serving the same kind. That happens if one
+// instance has a wrong database address, for example, and a key that moved to it would find another value.
+// Each member announces the ID of each kind's table in a label, as a Go service with sqlstate does. The
+// oldest member's table counts as the right one.
 //
-// A kind that has several tables in one service is not checked, because the next release may add one.
+// A kind for which one service uses several tables is not checked, because the service's next version may
+// add a table.
 
 const (
 	tableLabelPrefix = "berth.table."
-	// tableRetryDelay precedes another listing of the members.
+	// tableRetryDelay is the delay before compareTable lists the members again.
 	tableRetryDelay = 250 * time.Millisecond
 )
 
 var errOtherTable = errors.New("instances with different tables cannot serve one kind")
 
-// tableCheck has the tables that a run has compared with those of other members.
+// tableCheck records which tables a run has announced, and which it has found to match those of other
+// members.
 type tableCheck struct {
-	announced map[string]string // the ID for each kind; complete before the member joins
-	joined    chan struct{}     // closed once the announced ones are accepted
-	accepted  sync.Map          // the ID for each kind
+	announced map[string]string // the table's ID by kind; complete before the member joins
+	joined    chan struct{}     // closed once the member has joined, and its announced tables match
+	accepted  sync.Map          // by kind, the ID of the table that has passed compareTable
 }
 
-// announceTables returns the member's labels, with those for the tables of the States that are open.
+// announceTables returns the given labels, plus one for the table of each kind that already has an open
+// State. It omits a label that would exceed the limits of labels.
 func (r *run) announceTables(ctx context.Context, labels map[string]string) map[string]string {
 	all := map[string]string{}
 	maps.Copy(all, labels)
@@ -55,8 +59,8 @@ func (r *run) announceTables(ctx context.Context, labels map[string]string) map[
 	return all
 }
 
-// checkAnnouncedTables compares them with those of the older members. It must follow the join, so that
-// of two members that start together, one sees the other.
+// checkAnnouncedTables compares the announced tables with those of the members that have joined earlier. It
+// must run after the join: if two members start together, the later one is then sure to see the earlier.
 func (r *run) checkAnnouncedTables(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.config.StartTimeout)
 	defer cancel()
@@ -70,8 +74,9 @@ func (r *run) checkAnnouncedTables(ctx context.Context) error {
 	return nil
 }
 
-// checkTable implements [link.Config.CheckTable]. It stops the service if a State that has opened since
-// the join has another table than the other members.
+// checkTable implements [link.Config.CheckTable]. A State that has opened after the join was not announced,
+// so its table is compared with those of all other members. If it differs, checkTable stops the service for
+// good.
 func (r *run) checkTable(ctx context.Context, kind, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, r.config.HookTimeout)
 	defer cancel()
@@ -90,8 +95,10 @@ func (r *run) checkTable(ctx context.Context, kind, id string) error {
 	return err
 }
 
-// compareTable accepts a table unless the oldest of the members that count has another. It waits for a
-// cordoned member, which may be stopping.
+// compareTable returns an error if the oldest of the other members uses a different table for the kind. It
+// considers only live members that announce a table, and for which counts returns true. If the oldest is
+// cordoned, it may be about to leave, so compareTable then retries until ctx is done. It also retries if it
+// cannot list the members.
 func (r *run) compareTable(ctx context.Context, kind, id string, counts func(lookupclient.MemberInfo) bool) error {
 	label := tableLabelPrefix + kind
 	for {

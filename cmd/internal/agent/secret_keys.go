@@ -7,10 +7,11 @@ import (
 	"strings"
 )
 
-// secretKeys removes the keys of some kinds from the agent's log. A key from a cookie is usually a
-// session ID, with which any reader of the log could log in.
+// secretKeys removes the keys of some kinds from the agent's log and errors. A key that comes from a cookie
+// is usually a session ID, with which any reader of the log could log in as that user.
 //
-// It works on text, because errors of the client, the servers and the service name identities too.
+// It searches text for KIND/KEY instead of filtering one attribute, because the errors of the client, the
+// servers and the service contain identities too.
 type secretKeys struct {
 	identity *regexp.Regexp // nil if no kind is secret
 }
@@ -23,7 +24,9 @@ func newSecretKeys(kinds []string) secretKeys {
 	for i, kind := range kinds {
 		quoted[i] = regexp.QuoteMeta(kind)
 	}
-	// The first group keeps a longer kind, and a path, from matching. A cookie has no spaces.
+	// The first group matches the character before the kind. So for the kind "session", neither
+	// "usersession/1" nor the path "/session/1" matches. The key ends at the next space, because a cookie
+	// contains none.
 	return secretKeys{regexp.MustCompile(`(^|[^\w./-])(` + strings.Join(quoted, "|") + `)/\S+`)}
 }
 
@@ -78,7 +81,8 @@ func (l logWithoutKeys) WithGroup(name string) slog.Handler {
 	return logWithoutKeys{l.Handler.WithGroup(name), l.secrets}
 }
 
-// hide keeps the type of a value that has no secret.
+// hide replaces an attribute that contains a secret key by a string without that key. Any other attribute
+// stays as it is, so that a number is still logged as a number.
 func (l logWithoutKeys) hide(attr slog.Attr) slog.Attr {
 	text := attr.Value.Resolve().String()
 	if !l.secrets.identity.MatchString(text) {

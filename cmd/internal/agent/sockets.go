@@ -7,13 +7,15 @@ import (
 	"github.com/berth/berth/internal/ctxtime"
 )
 
-// This file refuses a service whose sockets would break what the agent promises. Its errors are not
-// a service.Failure, because a restart would not help.
+// This file checks the sockets of a service that has become ready. The agent rejects a service that clients
+// can reach directly, or that has several worker processes. A restart would not help, so these errors are
+// not of the type service.Failure, and the agent exits.
 
-// workerStartTime is how long the other workers of a ready service get to start.
+// workerStartTime is the delay before the second search for workers. A service is ready as soon as its
+// first worker responds, and the other workers may still be starting then.
 const workerStartTime = 3 * time.Second
 
-// checkSockets returns an error if the service must get no key.
+// checkSockets returns an error if it would be unsafe to give the service any key.
 func (r *run) checkSockets() error {
 	if err := r.checkExposure(); err != nil {
 		return err
@@ -21,7 +23,8 @@ func (r *run) checkSockets() error {
 	return r.checkWorkers()
 }
 
-// checkExposure returns an error if clients can bypass the agent (A4).
+// checkExposure returns an error if the service listens beyond loopback, where clients can bypass the
+// agent. That would break the invariant A4 in the package's documentation.
 func (r *run) checkExposure() error {
 	if r.config.Insecure {
 		return nil
@@ -34,7 +37,8 @@ func (r *run) checkExposure() error {
 		"let it listen only at %s, or set --insecure (BERTH_INSECURE=true)", address, r.upstream.Address)
 }
 
-// checkWorkers returns an error if several processes could each have a copy of a key, under the same epoch.
+// checkWorkers returns an error if several processes accept the service's connections. Each could then keep
+// its own copy of a key, and all would have the same epoch, so no fencing token would tell them apart.
 func (r *run) checkWorkers() error {
 	pids := r.host.Workers(r.tasksCtx)
 	if len(pids) < 2 {
@@ -44,7 +48,8 @@ func (r *run) checkWorkers() error {
 		"run one worker process, and use threads or more agents", pids)
 }
 
-// checkLateWorkers stops the service gracefully if workers have started since it became ready.
+// checkLateWorkers repeats checkWorkers after workerStartTime, and stops the service gracefully if that
+// fails.
 func (r *run) checkLateWorkers() {
 	if !ctxtime.Wait(r.tasksCtx, workerStartTime) {
 		return

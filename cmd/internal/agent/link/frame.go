@@ -1,9 +1,9 @@
-// Package link connects an agent to the States of berth-state in its service. docs/internals/link.md
-// has the protocol.
+// Package link connects an agent to the library berth-state in its service. A State is that library's
+// object that stores the values of one kind. docs/internals/link.md describes the protocol.
 //
-// A [Link] carries the calls of one State in both directions. A [Server] accepts the links of one run
-// of the service, and decides which of them may serve a kind. The package knows no member, key or
-// alarm: the agent passes those calls in as [Config.Handle].
+// A [Link] is the connection of one State, and carries calls in both directions. A [Server] accepts the
+// links of one run of the service, and decides which of them may serve a kind. This package knows nothing
+// of the member, its keys or their alarms: it passes the calls that concern those to [Config.Handle].
 package link
 
 import (
@@ -11,52 +11,53 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Variable is the environment variable in which the service finds the server and its secret.
+// Variable is the environment variable in which the service finds the [Server]'s address and secret.
 const Variable = "BERTH_LINK_URL"
 
-// The calls of a State.
+// The calls that a State makes to the agent.
 const (
 	OpServe = "serve" // asks for the right to keep copies of a kind's rows
 	OpCheck = "check" // asks whether an epoch has ended
 	OpAlarm = "alarm" // sets a key's alarm
-	OpSweep = "sweep" // has the owners of some keys visit them
+	OpSweep = "sweep" // asks the owners of some keys to load them
 
-	OpStored  = "stored"  // reports a load or a write of a key's jobs, and has no reply
+	OpStored  = "stored"  // reports a key's jobs after a load or a write, and gets no reply
 	OpOutlast = "outlast" // waits until a key has begun to stop
 )
 
-// The calls of the agent.
+// The calls that the agent makes to a State.
 const (
-	OpDeadline = "deadline" // does what is due, and returns the next deadline
+	OpDeadline = "deadline" // handles a key's alarm, and returns the key's next deadline
 	OpVisit    = "visit"    // loads a key, and returns its deadline
-	OpEnded    = "ended"    // reports that an epoch has ended
+	OpEnded    = "ended"    // reports that an epoch has ended, so that the State drops its copy
 	opTable    = "table"    // connects to the database, and returns the ID of the table
 	opStop     = "stop"     // cancels the call with the same number, and has no reply of its own
 
 	OpRun     = "run"     // runs a job, and commits its result
-	OpAmend   = "amend"   // changes entries in a key's header
+	OpAmend   = "amend"   // changes a key's stored jobs and messages, as after a failed attempt
 	OpReceive = "receive" // applies a delivery of messages
 )
 
-// Hello is the first line of a link. It describes the State.
+// Hello is the first line that a State sends on its link. It describes that State.
 type Hello struct {
 	Secret      string `json:"secret,omitempty"`
 	PID         int    `json:"pid"`
 	Kind        string `json:"kind"`
-	Table       string `json:"table"`   // its name
-	TableID     string `json:"tableId"` // empty until the State has connected, or if the table has none
-	Steps       int    `json:"steps"`   // of migrate
+	Table       string `json:"table"`   // the name of the table in the database
+	TableID     string `json:"tableId"` // empty before the State has connected, or if the table has no ID
+	Steps       int    `json:"steps"`   // the number of steps in the option migrate
 	HasDeadline bool   `json:"hasDeadline"`
-	HasThreads  bool   `json:"hasThreads"` // each call of the agent takes a thread
+	HasThreads  bool   `json:"hasThreads"` // each call of the agent occupies a thread of the service
 
-	HasJobs bool     `json:"hasJobs"`        // it has the option for jobs, or that for messages
-	Jobs    []string `json:"jobs,omitempty"` // their names
+	HasJobs bool     `json:"hasJobs"`        // the State was opened with the option jobs or messages
+	Jobs    []string `json:"jobs,omitempty"` // the names of its jobs
 }
 
 // takesAlarms reports whether the State sets its keys' alarms, and handles OpDeadline.
 func (h *Hello) takesAlarms() bool { return h.HasDeadline || h.HasJobs }
 
-// Frame is each further line: a call, or without Op the reply to the other side's call N.
+// Frame is any line after the [Hello]. A frame with an Op is a call, which its sender numbers with N. A
+// frame without an Op is the reply to the other side's call with that N.
 type Frame struct {
 	N  uint64 `json:"n"`
 	Op string `json:"op,omitempty"`
@@ -68,11 +69,11 @@ type Frame struct {
 	Keys     []string        `json:"keys,omitempty"`
 	TableID  string          `json:"tableId,omitempty"`
 
-	ForRequest bool   `json:"forRequest,omitempty"` // the service's own code is calling the State
+	ForRequest bool   `json:"forRequest,omitempty"` // OpServe is caused by the service's own code, not by the agent
 	HasEnded   bool   `json:"hasEnded,omitempty"`
-	Failures   int    `json:"failures,omitempty"` // of a sweep
-	Failure    string `json:"failure,omitempty"`  // one of them
-	Error      string `json:"error,omitempty"`    // the call has failed
+	Failures   int    `json:"failures,omitempty"` // the number of visits that have failed in a sweep
+	Failure    string `json:"failure,omitempty"`  // the error of one of those visits
+	Error      string `json:"error,omitempty"`    // not empty if the call has failed
 
 	JobsAt         int64            `json:"jobsAt,omitempty"` // like At, for the earliest job or message
 	Report         *jobs.Report     `json:"report,omitempty"`
@@ -81,5 +82,5 @@ type Frame struct {
 	Amendments     []jobs.Amendment `json:"amendments,omitempty"`
 	Delivery       *jobs.Delivery   `json:"delivery,omitempty"`
 	Ack            *jobs.Ack        `json:"ack,omitempty"`
-	IsHandlerError bool             `json:"isHandlerError,omitempty"` // Error is that of the user's function
+	IsHandlerError bool             `json:"isHandlerError,omitempty"` // Error comes from the user's function
 }

@@ -10,16 +10,17 @@ import (
 	"github.com/berth/berth/internal/jobs"
 )
 
-// This file passes the calls for jobs and messages to the State that has them.
+// This file passes the agent's calls for jobs and messages to the State that handles them.
 
-// lastWriteTime lets a stopped job's write land before the next State loads the row. It is well below
-// handOverTime.
+// lastWriteTime is how long a recalled link stays open after its job was told to stop. The job may still
+// have a write in flight, which should land before the next State loads the row. That State waits only for
+// handOverTime, so this time must be well below it.
 const lastWriteTime = time.Second
 
 var errRecalled = errors.New("the job has run in a process that serves no requests, and was told to stop")
 
-// HasJob reports whether the State that would run a kind's jobs has one with that name. Without such a
-// State it returns true, because a worker may be about to start.
+// HasJob reports whether the State that would run a kind's jobs knows a job with that name. If the service
+// has no State with jobs yet, HasJob returns true, because its worker process may be about to start.
 func (s *Server) HasJob(kind, name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -27,7 +28,7 @@ func (s *Server) HasJob(kind, name string) bool {
 	return l == nil || slices.Contains(l.Jobs, name)
 }
 
-// CallJobs sends OpRun, OpAmend or OpReceive to the State that has a kind's jobs.
+// CallJobs sends OpRun, OpAmend or OpReceive to the State that handles a kind's jobs and messages.
 func (s *Server) CallJobs(ctx context.Context, kind string, call Frame) (Frame, error) {
 	l, finish, err := s.Use(ctx, Wanted{Kind: kind, HasJobs: true}, call.Op)
 	if err != nil {
@@ -40,7 +41,8 @@ func (s *Server) CallJobs(ctx context.Context, kind string, call Frame) (Frame, 
 	return l.Call(ctx, call)
 }
 
-// runJob stops the job if the link is recalled, because a request waits for that link's work.
+// runJob sends OpRun, and waits for the reply. If the link is recalled meanwhile, runJob stops the job: a
+// request in another process is then waiting for this link's work to end, and a job can take hours.
 func (s *Server) runJob(ctx context.Context, l *Link, call Frame) (Frame, error) {
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)

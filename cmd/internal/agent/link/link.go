@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// lineBytesMax limits a frame.
+	// lineBytesMax limits the size of a frame. The largest frames are deliveries of messages.
 	lineBytesMax = jobs.DeliveryBytesMax
-	// incomingMax limits the running calls of a State.
+	// incomingMax limits how many calls of one State the agent handles concurrently.
 	incomingMax = 1 << 16
 )
 
@@ -27,16 +27,16 @@ var ErrClosed = errors.New("the link to the State has closed")
 // Link is the connection of one State. It is safe for concurrent use.
 type Link struct {
 	Hello
-	order int // the number of earlier connections
+	order int // how many connections the server had accepted before this one
 
-	ctx     context.Context // done once it is closed
+	ctx     context.Context // done once the link is closed
 	close   context.CancelFunc
 	out     chan Frame
-	threads map[string]*threadGroup // by op; nil without threads
+	threads map[string]*threadGroup // by op; nil unless the State HasThreads
 
 	mu    sync.Mutex
 	lastN uint64
-	calls map[uint64]*openCall // those that have no reply yet
+	calls map[uint64]*openCall // the agent's calls that have no reply yet, by their N
 
 	// The server's mutex guards the remaining fields.
 	tableID     string // the latest that the State has reported
@@ -46,10 +46,10 @@ type Link struct {
 	stopJobs    context.CancelFunc
 }
 
-// openCall is a call of the agent.
+// openCall is a call of the agent to which the State has not replied yet.
 type openCall struct {
 	reply   chan Frame   // nil once the call is abandoned
-	threads *threadGroup // nil unless it takes a thread
+	threads *threadGroup // nil unless the call occupies a thread of the State
 }
 
 func newLink(ctx context.Context, hello Hello, order int) *Link {
@@ -62,7 +62,8 @@ func newLink(ctx context.Context, hello Hello, order int) *Link {
 	return l
 }
 
-// Call sends a call to the State, and waits for the reply. If ctx ends first, it tells the State to stop.
+// Call sends a call to the State, and waits for the reply. If ctx ends first, Call tells the State to stop
+// the call, and returns without waiting for that.
 func (l *Link) Call(ctx context.Context, call Frame) (Frame, error) {
 	replies := make(chan Frame, 1)
 	l.mu.Lock()
@@ -95,7 +96,8 @@ func errorOf(reply Frame) error {
 	return errors.New(reply.Error)
 }
 
-// abandon tells the State to stop a call, unless that has a reply.
+// abandon tells the State to stop the call with the number n, unless the State has already replied. The
+// call stays open until that reply, because it occupies a thread for so long.
 func (l *Link) abandon(n uint64) {
 	l.mu.Lock()
 	call, isOpen := l.calls[n]
@@ -109,7 +111,8 @@ func (l *Link) abandon(n uint64) {
 	}
 }
 
-// deliver passes a reply to its caller.
+// deliver passes a reply to the caller that waits for it. If the caller has abandoned the call, the reply
+// only shows that the call's thread is free again.
 func (l *Link) deliver(reply Frame) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -123,7 +126,8 @@ func (l *Link) deliver(reply Frame) {
 	delete(l.calls, reply.N)
 }
 
-// send queues a frame, unless ctx ends first. A closed link discards it.
+// send queues a frame for writing. It returns false if ctx ends while the queue is full. A closed link
+// discards the frame.
 func (l *Link) send(ctx context.Context, f Frame) bool {
 	select {
 	case l.out <- f:
@@ -134,12 +138,13 @@ func (l *Link) send(ctx context.Context, f Frame) bool {
 	return true
 }
 
-// write sends the queued frames until the link closes. Those that wait share one write.
+// write sends the queued frames until the link closes. It flushes only when the queue is empty, so that a
+// burst of frames needs few system calls.
 func (l *Link) write(conn net.Conn) {
 	defer l.close()
 	buffer := bufio.NewWriter(conn)
 	encoder := json.NewEncoder(buffer)
-	encoder.SetEscapeHTML(false) // or the arguments of messages could outgrow a line
+	encoder.SetEscapeHTML(false) // escapes could make a delivery longer than lineBytesMax
 	for {
 		select {
 		case f := <-l.out:
@@ -153,7 +158,8 @@ func (l *Link) write(conn net.Conn) {
 	}
 }
 
-// read handles the State's frames until the connection ends. It returns an error if one is invalid.
+// read handles the State's frames until the connection ends. It returns an error if a frame is invalid or
+// too long.
 func (l *Link) read(lines *bufio.Scanner, handle Handler) error {
 	var calls errgroup.Group
 	calls.SetLimit(incomingMax)
@@ -165,9 +171,12 @@ func (l *Link) read(lines *bufio.Scanner, handle Handler) error {
 		switch f.Op {
 		case "":
 			l.deliver(f)
-		case OpStored: // in order, and before the reply that follows it
+		// Reports must be applied in the order of the writes, and before the reply to the call that has
+		// caused the write. So they get no goroutine.
+		case OpStored:
 			_, _ = handle(l.ctx, l, f)
-		case OpOutlast: // it lasts as long as its key, so it must not use up incomingMax
+		// This call stays open for as long as its key is active, so it must not count toward incomingMax.
+		case OpOutlast:
 			go l.reply(f, handle)
 		default:
 			calls.Go(func() error {

@@ -111,15 +111,15 @@ func (l *Link) closeIfRecalled() {
 	}
 }
 
-// Wanted selects a State of a kind.
+// Wanted describes the State that a call of the agent needs.
 type Wanted struct {
 	Kind           string
-	HasDeadline    bool   // if true, it must have one
-	HasJobs        bool   // likewise
-	TakesAlarms    bool   // if true, it must have either
-	Table, TableID string // if not empty, it must have that table
+	HasDeadline    bool   // if true, the State must have a deadline
+	HasJobs        bool   // if true, the State must have jobs or messages
+	TakesAlarms    bool   // if true, the State must have at least one of those
+	Table, TableID string // if Table is not empty, the State must use that table
 
-	worker int // if not zero, a State of this process comes before newer ones
+	worker int // if not zero, the State of the process with this pid is preferred to newer ones
 }
 
 func (w Wanted) matches(l *Link) bool {
@@ -134,12 +134,15 @@ func (w Wanted) matches(l *Link) bool {
 // ErrNoState indicates that the service has no State that matches a [Wanted].
 var ErrNoState = errors.New("the service has no such State")
 
-// Use returns the link for a call that runs the user's code, once the State has room for that call.
-// The caller must then call finish.
+// Use returns the link for a call that runs the user's code, and waits until its State has a thread free
+// for that call. It prefers the link that holds the right. The caller must call finish after the call:
+// until then, the link has work, and a recall does not close it.
 func (s *Server) Use(ctx context.Context, w Wanted, op string) (_ *Link, finish func(), err error) {
 	l := s.take(w, false)
 	if l == nil {
-		// During a reload, the newest State is the parent's. The service responds only once it has a worker.
+		// No State serves yet, so the agent must choose one. During a reload, the newest State can be that
+		// of the parent process. The service responds only once its new worker has started, so wait for
+		// that first.
 		if err := s.config.Probe(ctx); err != nil {
 			return nil, nil, fmt.Errorf("the service does not respond: %w", err)
 		}
@@ -162,7 +165,8 @@ func (s *Server) Use(ctx context.Context, w Wanted, op string) (_ *Link, finish 
 	}, nil
 }
 
-// take adds work to the link that choose returns.
+// take returns the result of choose, and counts one more piece of work on that link. Unless the result is
+// nil, the caller must pass it to putBack.
 func (s *Server) take(w Wanted, mayLend bool) *Link {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,7 +177,7 @@ func (s *Server) take(w Wanted, mayLend bool) *Link {
 	return chosen
 }
 
-// count returns the number of matching links.
+// count returns the number of links that match w.
 func (s *Server) count(w Wanted) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,8 +189,9 @@ func (s *Server) count(w Wanted) (n int) {
 	return n
 }
 
-// choose returns the matching link that serves, or if mayLend the worker's or the newest. It returns
-// nil if there is none. The caller holds mu.
+// choose returns the link that matches w and holds the right. If there is no such link and mayLend is true,
+// it returns the matching link of the worker process, or else the newest matching link. Otherwise it
+// returns nil. The caller holds mu.
 func (s *Server) choose(w Wanted, mayLend bool) *Link {
 	var ofWorker, newest *Link
 	for _, l := range s.kind(w.Kind).links {
@@ -203,6 +208,7 @@ func (s *Server) choose(w Wanted, mayLend bool) *Link {
 	return cmp.Or(ofWorker, newest)
 }
 
+// putBack ends a piece of work that take has counted.
 func (s *Server) putBack(l *Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

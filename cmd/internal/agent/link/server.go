@@ -18,26 +18,28 @@ import (
 )
 
 const (
-	// connectionsMax limits the links of a service, and helloTimeout the wait for the first line.
+	// connectionsMax limits the links of a service, and helloTimeout the wait for a link's first line.
 	connectionsMax, helloTimeout = 4096, 10 * time.Second
-	// acceptBackoff follows a failed Accept, as when the process has no free descriptor.
+	// acceptBackoff is the delay after Accept has failed, for example because no file descriptor is free.
 	acceptBackoff = 100 * time.Millisecond
 	// endTimeout is how long the release of a key waits until the States have dropped their copies.
 	endTimeout = time.Second
 )
 
-// Handler returns the reply to a call of a State. ctx ends with the link.
+// Handler returns the reply to a call of a State. ctx ends when the link closes.
 type Handler func(ctx context.Context, from *Link, call Frame) (Frame, error)
 
 // Config connects a [Server] to the agent.
 type Config struct {
-	// Handle gets each call but OpServe. For OpStored, it must not block.
+	// Handle handles each call of a State except OpServe. For OpStored it must not block, because the link
+	// reads no further frame meanwhile.
 	Handle Handler
 	// CheckTable returns an error if other members keep the kind in another table.
 	CheckTable func(ctx context.Context, kind, tableID string) error
 	// Probe returns nil once the service has responded to a request.
 	Probe func(ctx context.Context) error
-	// FindWorker returns the pid of the process that accepts the service's connections, or zero.
+	// FindWorker returns the pid of the process that accepts the service's connections, or zero if it finds
+	// none.
 	FindWorker func() int
 	Warn       func(message string, args ...any)
 }
@@ -51,12 +53,13 @@ type Server struct {
 	cancel   context.CancelFunc
 
 	mu    sync.Mutex
-	kinds map[string]*kindLinks // those that have had a link or an ended epoch
+	kinds map[string]*kindLinks // by name; created at the first use
 }
 
+// kindLinks is what the server knows about one kind.
 type kindLinks struct {
-	links    []*Link // the open ones, oldest first
-	isStored bool    // it has had a link
+	links    []*Link // the open links, oldest first
+	isStored bool    // the kind has had a link during this run
 	endedMax placement.Epoch
 }
 
@@ -67,7 +70,8 @@ func NewServer(listener net.Listener) *Server {
 	return s
 }
 
-// URL returns the value of [Variable]. Its secret keeps out the other users of the machine.
+// URL returns the value for [Variable]. It contains a secret, because other users of the machine can
+// connect to the port too.
 func (s *Server) URL() string { return "tcp://" + s.listener.Addr().String() + "/" + s.secret }
 
 // Start accepts links until Close is called. Call it once.
@@ -112,7 +116,8 @@ func (s *Server) serveConn(conn net.Conn, order int) {
 	}
 }
 
-// readHello reports whether the first line has the secret.
+// readHello reads the first line of a connection. ok reports whether that is a [Hello] with the right
+// secret.
 func (s *Server) readHello(conn net.Conn, lines *bufio.Scanner) (hello Hello, ok bool) {
 	_ = conn.SetReadDeadline(time.Now().Add(helloTimeout))
 	if !lines.Scan() || json.Unmarshal(lines.Bytes(), &hello) != nil {
@@ -120,7 +125,7 @@ func (s *Server) readHello(conn net.Conn, lines *bufio.Scanner) (hello Hello, ok
 	}
 	_ = conn.SetReadDeadline(time.Time{})
 	ok = subtle.ConstantTimeCompare([]byte(hello.Secret), []byte(s.secret)) == 1
-	hello.Secret = "" // a sweep sends the rest to other agents
+	hello.Secret = "" // a sweep sends the Hello to other agents, which must not learn the secret
 	return hello, ok
 }
 
@@ -131,7 +136,7 @@ func (s *Server) handle(ctx context.Context, from *Link, call Frame) (Frame, err
 	return s.config.Handle(ctx, from, call)
 }
 
-// kind returns the links of a kind. The caller holds mu.
+// kind returns the record of a kind, which it creates if necessary. The caller holds mu.
 func (s *Server) kind(name string) *kindLinks {
 	if s.kinds[name] == nil {
 		s.kinds[name] = &kindLinks{}
@@ -144,7 +149,8 @@ func (s *Server) add(l *Link) {
 	defer s.mu.Unlock()
 	k := s.kind(l.Kind)
 	k.links, k.isStored = append(k.links, l), true
-	slices.SortFunc(k.links, func(a, b *Link) int { return a.order - b.order }) // a hello can overtake another
+	// choose relies on the order of the connections, and their hellos can arrive in another order.
+	slices.SortFunc(k.links, func(a, b *Link) int { return a.order - b.order })
 }
 
 func (s *Server) remove(l *Link) {
@@ -169,8 +175,8 @@ func (s *Server) TakesAlarms(kind string) bool {
 	return slices.ContainsFunc(s.kind(kind).links, func(l *Link) bool { return l.takesAlarms() })
 }
 
-// End tells the States of a kind that an epoch has ended, and waits until they have dropped their
-// copies. A State that is too slow gets the message later.
+// End tells the serving States of a kind that a key's epoch has ended, and waits up to endTimeout until
+// they have dropped their copies of the key. A State that is slower still gets the call, only later.
 func (s *Server) End(id placement.Identity, epoch placement.Epoch) {
 	s.mu.Lock()
 	k := s.kind(id.Kind)
@@ -183,8 +189,8 @@ func (s *Server) End(id placement.Identity, epoch placement.Epoch) {
 
 	var calls sync.WaitGroup
 	for _, l := range serving {
-		// The call has no timeout, so that it is never left out. It fails only if the link closes, and
-		// a State then drops all its copies.
+		// The call has no timeout, because a State that missed it would keep a stale copy. It fails only if
+		// the link closes, and the State then drops all its copies before it serves again.
 		calls.Go(func() { _, _ = l.Call(context.Background(), Frame{Op: OpEnded, Key: id.Key, Epoch: epoch}) })
 	}
 	waiting, cancel := context.WithCancel(context.Background())

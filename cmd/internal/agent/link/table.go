@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// AskForTable returns the ID of a kind's table. It is empty if the kind has no State, a table without
-// an ID, or several tables.
+// AskForTable returns the ID of the table in which the service stores a kind. The ID is empty if the
+// service has no State for the kind, if the table has no ID, or if the kind's States use several tables.
 func (s *Server) AskForTable(ctx context.Context, kind string) (string, error) {
 	newest := s.take(Wanted{Kind: kind}, true)
 	if newest == nil {
@@ -20,7 +20,9 @@ func (s *Server) AskForTable(ctx context.Context, kind string) (string, error) {
 	return id, nil
 }
 
-// TableOf returns the ID of a link's table. A State that has not connected yet must do so.
+// TableOf returns the ID of a link's table. If the State has not reported the ID yet, TableOf asks for it,
+// which makes the State connect to its database. A State reports the ID when it asks for the right, so if a
+// link that holds the right has no ID, its table has none.
 func (s *Server) TableOf(ctx context.Context, l *Link) (string, error) {
 	s.mu.Lock()
 	id, isServing := l.tableID, l.right != rightNone
@@ -42,7 +44,7 @@ func (s *Server) setTable(l *Link, id string) {
 	l.tableID = id
 }
 
-// hasOtherTable reports whether another State of a link's kind is known to have another table.
+// hasOtherTable reports whether another State of the same kind is known to use a different table than l.
 func (s *Server) hasOtherTable(l *Link) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

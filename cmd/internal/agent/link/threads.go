@@ -6,24 +6,27 @@ import (
 	"sync/atomic"
 )
 
-// This file limits the threads of a State that needs one for each call of the agent.
+// This file limits the agent's calls to a State that runs each call in a thread, as Python's synchronous
+// State does.
 
 const (
-	// threadsMax limits the running calls of a group. Each may need a connection to the database.
+	// threadsMax limits the running calls of a group, because each may need its own connection to the
+	// database.
 	threadsMax = 16
-	// abandonedMax limits the calls of a group that a State was told to stop, and has not ended. Nothing
-	// can end a thread that hangs.
+	// abandonedMax limits the calls of a group that the State was told to stop, but that are still running.
+	// Nothing can end a thread that hangs, so without a limit each retry would add another thread.
 	abandonedMax = 1024
 )
 
-// threadGroup has the calls that share those limits. So slow or hung calls starve no other group.
+// threadGroup counts the calls that share those limits. Each type of work has its own group, so that slow
+// jobs, for example, do not keep messages from being received.
 type threadGroup struct {
-	callee    string        // the user's functions that the calls run
-	turns     chan struct{} // a semaphore; nil if the caller has a limit of its own
+	callee    string        // for errors: the user's functions that the calls run
+	turns     chan struct{} // a semaphore of threadsMax; nil if the caller limits the calls itself
 	abandoned atomic.Int64
 }
 
-// newThreadGroups returns the group of each call that may run the user's code.
+// newThreadGroups returns the group for each op that may run the user's code.
 func newThreadGroups() map[string]*threadGroup {
 	limited := func(callee string) *threadGroup {
 		return &threadGroup{callee: callee, turns: make(chan struct{}, threadsMax)}
@@ -38,13 +41,15 @@ func newThreadGroups() map[string]*threadGroup {
 	}
 }
 
+// countAbandoned adds delta to the number of abandoned calls. g is nil for a call that needs no thread.
 func (g *threadGroup) countAbandoned(delta int64) {
 	if g != nil {
 		g.abandoned.Add(delta)
 	}
 }
 
-// awaitThread waits until the State may run one more call of a type. The caller must then call finish.
+// awaitThread waits until the State may run one more call with that op. Unless it returns an error, the
+// caller must call finish after the call.
 func (l *Link) awaitThread(ctx context.Context, op string) (finish func(), err error) {
 	g := l.threads[op]
 	if g == nil {

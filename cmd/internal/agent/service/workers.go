@@ -11,20 +11,24 @@ import (
 )
 
 const (
-	// One worker can win many connections in a row, so the search takes several rounds.
+	// searchRounds is the number of rounds in the search for several workers. One worker can accept many
+	// connections in a row, so a single round could miss the others.
 	searchRounds = 6
-	// A busy worker can be too slow for many rounds. These take about 2 s.
+	// busyRounds limits the rounds in the search for any worker, to about 2 s. A busy worker can take many
+	// rounds to accept a connection.
 	busyRounds = 100
-	// An idle connection blocks a service with one thread, so a round is small and brief.
+	// roundConnections is the number of connections in a round. It is small, and a round is brief, because
+	// an idle connection blocks a service that has only one thread.
 	roundConnections = 4
-	// acceptTime is how long the service gets for each connection.
+	// acceptTime is how long the service gets to accept each connection.
 	acceptTime = 5 * time.Millisecond
-	// connectTime limits a connection to a service whose backlog is full.
+	// connectTime limits the dials of a round, which would hang if the service's backlog is full.
 	connectTime = 50 * time.Millisecond
 )
 
-// Workers opens connections, and finds the processes that accept them. The listener would prove
-// nothing: a forked helper inherits it, and the workers of Node.js do not have it.
+// Workers opens connections to the service, and finds the processes that accept them. Looking for the
+// processes that have the listening socket would not work: a forked helper inherits that socket without
+// accepting, and the workers of a Node.js cluster get their connections from their parent.
 func (h osHost) Workers(ctx context.Context) []int {
 	search := proctree.NewWorkerSearch()
 	if !search.MayFindSeveral() {
@@ -50,7 +54,8 @@ func (h osHost) FindWorker(ctx context.Context) int {
 	return 0
 }
 
-// searchOnce is one round of a search.
+// searchOnce is one round of a search. It opens some connections, and passes the service's ends of them to
+// search, which finds the processes that have those sockets.
 func (h osHost) searchOnce(ctx context.Context, search *proctree.WorkerSearch) {
 	connecting, cancel := context.WithTimeout(ctx, connectTime)
 	defer cancel()
