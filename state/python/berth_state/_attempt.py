@@ -1,9 +1,16 @@
-"""One attempt for a job. The agent decides when it starts, and how long to wait after a failure.
+"""Runs one attempt of a job, and commits its result.
 
-1. The token decides, inside the write. The agent's stop can come too late.       _guard
-2. The result is stored together with the job's removal.                          _commit
-3. If only that write fails, the next attempt repeats no side effect.             KeptResults
-4. Any error of the user's functions gets the long backoff, even a StateError.    is_handler_error
+The agent decides when an attempt starts, and how long to wait after a failure. This module keeps
+four rules:
+
+1. An attempt may write only while the row still contains the job's token. That is checked inside
+   the write, because the agent's call to stop a canceled job can arrive too late. See _guard.
+2. The result is stored in the same write that removes the job, so it is applied only once. See
+   _commit.
+3. If only that write fails, the result is kept in memory, and the next attempt does not repeat the
+   job's side effects. See KeptResults.
+4. An error of the user's functions is reported as is_handler_error, even if it is a StateError. The
+   agent then waits longer than in an outage, because each attempt may repeat a costly side effect.
 """
 
 import inspect
@@ -27,7 +34,8 @@ class Attempt:
         self._token: str = request.frame["token"]
         self._canceled = Canceled()
         self._has_ended = False
-        self._lacks_token: StateError | None = None  # the last refusal for that reason
+        # The error that _guard has last raised because the row no longer contains the token.
+        self._lacks_token: StateError | None = None
         request.on_stop = self._canceled.set
 
     def run(self) -> Work:
@@ -41,7 +49,9 @@ class Attempt:
             results.drop(self._token)
             return {}
         finally:
-            self._has_ended = True  # a task or a thread that it has left behind must not write
+            # The job may have left a task or a thread behind. That must not write from now on,
+            # because the next attempt may be running.
+            self._has_ended = True
 
     def _call_function(self, entry: Entry, content: Content) -> Generator[RunJob, Any, Any]:
         assert self._kind.handlers
@@ -57,7 +67,9 @@ class Attempt:
         _check_result(entry["name"], result)
         self._request.is_handler_error = False
 
-        self._reject_stopped()  # its result must not be kept for the next attempt
+        # A job that was told to stop may have returned early, so its result must not be committed,
+        # or kept for the next attempt.
+        self._reject_stopped()
         return result
 
     def _commit(self, result: Any) -> Generator[Access, Any, None]:
@@ -65,7 +77,8 @@ class Attempt:
 
         def finish(content: Content) -> Content:
             header = content.header.draft()
-            header.finish(self._token)  # first, so that the next job has its room
+            # Remove the job first, so that even a full header has room for the result's next job.
+            header.finish(self._token)
             content = content._replace(header=header)
             self._request.is_handler_error = True
             content = change(content) if change else content
@@ -75,7 +88,9 @@ class Attempt:
         try:
             yield Access(self._owner, self._guard(finish))
         except Exception as error:
-            # A failed write replaces the refusal, because its batch may have had the removal.
+            # If _guard has found the job canceled, nothing is left to commit. But the cancellation
+            # may have been in the same batch, and if that write fails, the job may still be stored.
+            # The error is then that of the write, so only _guard's own error counts.
             if error is self._lacks_token:
                 return
             if isinstance(error, StateError) and not self._request.is_handler_error:
@@ -85,11 +100,14 @@ class Attempt:
             raise
 
     def _prepare_update(self, function: Any) -> tuple[Change, Access]:
+        """Returns the Change for a call of job.update, and the step that stores it."""
         reject_nested_call()
         change = self._kind.edit_of(function)
         return change, Access(self._owner, self._guard(change))
 
     def _guard(self, edit: Edit) -> Edit:
+        """Returns an edit that fails if this attempt has ended, or its job is no longer stored."""
+
         def guarded(content: Content) -> Content:
             self._reject_stopped()
             if self._token not in content.header.texts:

@@ -1,4 +1,8 @@
-"""Finds the work for a call of the agent. Only "table" and on_deadline differ between classes."""
+"""Maps each call of the agent to its Work, which State and AsyncState both run.
+
+The call "table" and the callback on_deadline differ between the two classes, so each class handles
+those itself.
+"""
 
 from typing import Any
 
@@ -26,15 +30,18 @@ def work_for(kind: Kind[Any], request: Request) -> Work:
         return amend(owner, frame["amendments"])
     if op == "receive":
         return Delivery(kind, owner, frame["delivery"]).run()
-    return _read_times(kind, owner, "last")  # the report lets the agent start what is due
+    # For "deadline", the read reports all stored jobs, and the agent starts those that are due.
+    return _read_times(kind, owner, "last")
 
 
 def visit(kind: Kind[Any], owner: Owner) -> Work:
-    """The load stores the new steps."""
+    """Loads a key for a sweep, which also runs and stores the missing steps of migrate."""
     return _read_times(kind, owner, "visit")
 
 
 def amend(owner: Owner, amendments: list[Frame]) -> Work:
+    """Stores the agent's changes to jobs and messages, such as the record of a failed attempt."""
+
     def edit(content: Content) -> Content:
         header = content.header.draft()
         for amendment in amendments:

@@ -1,9 +1,16 @@
 """The receiver's side of messages, as in Header.Receive of Go's package jobs.
 
-1. A message's change is stored together with its token, as a receipt. So a repeat has no effect.
-2. Once the sender has stored that, it has the receipt forgotten, which raises the floor.
-3. A frozen sender may still deliver a copy. So a stamp up to the floor is refused.
-4. A message that fails or is refused holds up the later ones, which keeps the sender's order.
+A sender repeats a delivery until it is acknowledged. Four rules make each message take effect
+exactly once, and in order:
+
+1. The receiver stores a message's change together with the message's token, as a receipt. It skips
+   a message for which it already has a receipt.
+2. Receipts must not pile up. Once the sender has stored that a message has arrived, it tells the
+   receiver to forget the receipt. The receiver then raises its floor to the message's stamp.
+3. An earlier owner of the sender may have been frozen, and deliver a copy after that. So the
+   receiver rejects each message whose stamp is not above the floor. If that message was no copy,
+   the sender retries it with a higher stamp.
+4. If a message fails or is rejected, the later messages of the delivery are not applied either.
 """
 
 from collections.abc import Callable
@@ -23,7 +30,7 @@ from ._work import Access, Work
 
 class Delivery:
     def __init__(self, kind: Kind[Any], owner: Owner, delivery: Frame) -> None:
-        self.error: Exception | None = None  # of the message that has failed
+        self.error: Exception | None = None  # set if a message has failed
         self._kind = kind
         self._owner = owner
         sender_kind, _, sender_key = delivery["from"].partition("/")
@@ -31,20 +38,23 @@ class Delivery:
         self._messages: list[Entry] = delivery["messages"] or []
         self._is_forget = bool(delivery.get("isForget"))
         self._applied = 0
-        self._refusal: Frame = {}  # the fields of the ack that say why it has stopped
+        self._refusal: Frame = {}  # for the ack: why the next message was not applied
 
     def run(self) -> Work:
-        """The ack follows the writes. If one fails, the sender repeats the whole delivery."""
+        """Applies the messages, and returns the ack once they are stored.
+
+        If a write fails, there is no ack, and the sender repeats the whole delivery.
+        """
         while self._applied < len(self._messages) and not self._refusal:
             yield Access(self._owner, self._forget if self._is_forget else self._receive)
         return {"ack": {"applied": self._applied} | self._refusal}
 
     def _receive(self, content: Content) -> Content:
-        """Applies the next messages, as far as they fit into a batch."""
+        """Applies as many of the remaining messages as fit into one write."""
         receipts = dict.fromkeys(content.header.receipts)
         size = 0
         for message in self._messages[self._applied :]:
-            if message["t"] not in receipts:  # otherwise an earlier ack was lost
+            if message["t"] not in receipts:  # with a receipt, it is a repeat
                 changed = self._apply(message, content, len(receipts))
                 if changed is None:
                     break
@@ -59,7 +69,7 @@ class Delivery:
         return content._replace(header=header)
 
     def _apply(self, message: Entry, content: Content, receipt_count: int) -> Content | None:
-        """Returns None after it has recorded a refusal."""
+        """Returns the content after a message, or records a refusal and returns None."""
         assert self._kind.handlers
         identity, name = self._owner.identity, message["name"]
         function = self._kind.handlers.messages.get(name)
@@ -74,7 +84,7 @@ class Delivery:
             try:
                 return self._kind.edit_of(_as_change(function, received))(content)
             except Exception as error:
-                if not self._kind.is_in_memory:  # run_jobs raises it
+                if not self._kind.is_in_memory:  # in a unit test, run_jobs raises the error
                     logger.exception("the message %s to %s has failed", name, identity)
                 self._fail(error)
                 self._refusal["isHandlerError"] = True
@@ -85,6 +95,7 @@ class Delivery:
         self._refusal = {"failure": text_of(error)}
 
     def _forget(self, content: Content) -> Content:
+        """Replaces the receipts of the messages by a higher floor."""
         forgotten = {message["t"] for message in self._messages}
         header = content.header.draft()
         header.receipts = tuple(token for token in header.receipts if token not in forgotten)

@@ -1,4 +1,7 @@
-"""Stands in for the agent's runner in a unit test. It has no timers, and runs one job at a time."""
+"""Runs the due jobs and messages in a unit test, which has no agent to do that.
+
+Unlike the agent's runner, it has no timers and no backoff, and runs one job at a time.
+"""
 
 import time
 from collections.abc import Generator, Iterator
@@ -19,7 +22,7 @@ from ._work import Work
 
 
 class Task(NamedTuple):
-    """A step that has a State or an AsyncState do some work."""
+    """A step that asks a State or an AsyncState to run some work."""
 
     state: Any
     work: Work
@@ -35,11 +38,13 @@ Tasks = Generator[Task, Frame, None]
 
 
 def run_due(store: Memory) -> Tasks:
+    """Runs jobs and delivers messages until none is due, including those that they cause."""
     reject_nested_call()
     if not isinstance(store, Memory):
         raise TypeError("pass the store that memory() has returned")
     for _ in range(TEST_ROUNDS_MAX):
-        # The sort is stable. So a clock that has jumped runs the jobs in the order of their times.
+        # If a test has advanced its clock, several jobs are due, and run in the order of their
+        # times. The sort is stable, so equal times keep the order in which they were added.
         all_due = sorted(_find_due(store), key=_order_of)
         if not all_due:
             return
@@ -62,14 +67,17 @@ def _find_due(store: Memory) -> Iterator[Due]:
                 continue
             header, _ = kind.shape.split_header(identity, row.value)
             for entry in header.entries():
-                # A job whose name this release lacks waits.
+                # As with the agent, a job waits if the State has no function with its name.
                 is_due_job = entry["at"] <= now and entry["name"] in kind.handlers.jobs
                 if entry.get("to") or is_due_job:
                     yield Due(state, Owner(identity, TEST_EPOCH), entry)
 
 
 def _order_of(due: Due) -> float:
-    """Messages come first, and keep their sender's order even if the clock has gone back."""
+    """Sorts messages before jobs, and not by their time.
+
+    So messages keep their sender's order even if the test has turned the clock back.
+    """
     return 0 if due.entry.get("to") else float(due.entry["at"])
 
 
@@ -103,6 +111,7 @@ def _deliver(store: Memory, due: Due) -> Tasks:
     if delivery.error:
         raise delivery.error
     yield Task(state, amend(owner, [{"t": message["t"], "remove": True}]))
-    # No copy of the message can come late. So this has no stamp, and the floor stays at zero.
+    # In a unit test, no copy of the message can arrive later, so the receiver needs no floor.
+    # Without a stamp here, the floor stays at zero.
     forget = {"from": owner.identity, "isForget": True, "messages": [{"t": message["t"]}]}
     yield Task(receiver, Delivery(receiver._kind, to, forget).run())

@@ -1,13 +1,15 @@
-"""Keeps the agent informed of a key's jobs and messages, so that each stored one runs.
+"""Makes sure that each stored job runs, and that each stored message is sent.
 
-The agent starts what a report lists. The key's alarm matters only if it loses its owner:
+Jobs and messages are the entries of a key's header. The State reports each change of them to the
+agent, which starts an entry when it is due. If the key loses its owner, the key's alarm activates
+it on another member. So the alarm must cover each stored entry:
 
-1. A write that adds an entry, or makes one earlier, sets the alarm first.   cover
-2. A loaded row gets an alarm, in case it has none.                          repair
-3. Only the reply to the alarm postpones it. So one call of the agent        read
-   covers all entries that are no earlier, until that reply.
+1. A write that adds an entry, or makes one earlier, sets the alarm first. See cover.
+2. A loaded row may have no alarm, so it gets one. See _repair.
+3. Only the State's reply to the alarm postpones the alarm. Until that reply, an alarm that was set
+   once also covers each entry with a later time, and no further call is needed. See read.
 
-The steps run under the key's lock, so the reports have the order of the writes.
+The steps run under the key's lock, so the agent gets the reports in the order of the writes.
 """
 
 from ._agent import Agent
@@ -24,18 +26,28 @@ class Entries:
         self._agent = agent
 
     def cover(self, owner: Owner, copy: Copy, header: Header) -> AlarmSteps:
-        """Precedes the write of a header. A crash in between causes only a needless alarm."""
+        """Sets the alarm for a header that is about to be written, unless it is already covered.
+
+        A crash between the two steps causes only a needless alarm. In the other order, it could
+        leave a job that never runs.
+        """
         at = header.earliest_changed
         if at == NEVER:
             return copy
         if copy.jobs_alarm_by is None:
             at = header.earliest()
-        elif max(at, now_in_milliseconds()) >= copy.jobs_alarm_by:  # no alarm can be in the past
+        # An entry whose time has passed counts as due now, because no alarm can be earlier.
+        elif max(at, now_in_milliseconds()) >= copy.jobs_alarm_by:
             return copy
         return (yield from self._set_alarm(owner, copy, at))
 
     def read(self, owner: Owner, copy: Copy, alarm_read: AlarmRead | None) -> AlarmSteps:
-        """Ends each call. For the last read of an alarm, the copy is one that has been written."""
+        """Runs at the end of each call, and updates what the copy knows about the alarm.
+
+        The reply to an alarm moves it to the earliest entry that the last read has found. Before
+        that read, the caller must have settled the copy, so that no earlier write can still add an
+        entry.
+        """
         if alarm_read:
             self._report_whole(owner, copy.header)
         if alarm_read == "last":
@@ -45,12 +57,17 @@ class Entries:
         return (yield from self._repair(owner, copy))
 
     def report_load(self, owner: Owner, header: Header) -> None:
-        """A write that has failed may have added or removed entries nevertheless."""
+        """Reports all entries of a loaded row, which replace those that the agent knows.
+
+        The load may follow a failed write, which may have added or removed entries nevertheless. So
+        even an empty header is reported if the agent may know entries of this key.
+        """
         header.take_changed()
         if header.texts or owner.identity in self._agent.mirrored:
             self._report_whole(owner, header)
 
     def report_write(self, owner: Owner, header: Header) -> None:
+        """Reports the entries that a successful write has added, changed or removed."""
         put, removed = [], []
         for token in header.take_changed():
             if entry := header.find(token):
@@ -65,13 +82,13 @@ class Entries:
         self._agent.report(owner, {"isWhole": True, "put": put})
 
     def _repair(self, owner: Owner, copy: Copy) -> AlarmSteps:
-        """A row may lack its alarm after a restore."""
+        """Sets the alarm for a loaded row, which may have none after a restore of the cluster."""
         try:
             return (yield from self._set_alarm(owner, copy, copy.header.earliest()))
         except Exception as error:
             message = "cannot set the alarm for the stored jobs and messages of %s: %r"
             logger.warning(message, owner.identity, error)
-            return copy  # this call needs no alarm, and the next tries again
+            return copy  # the caller's own work needs no alarm, and the next call tries again
 
     def _set_alarm(self, owner: Owner, copy: Copy, at: float) -> AlarmSteps:
         if at != NEVER:
@@ -80,5 +97,5 @@ class Entries:
 
 
 def _for_report(entry: Entry) -> Entry:
-    """The agent needs args only to deliver a message."""
+    """Omits a job's args and error. The agent only starts a job, but must deliver a message."""
     return entry if entry.get("to") else without(entry, "args", "error")

@@ -1,4 +1,7 @@
-"""Checks the options jobs and messages. A mistake would otherwise show only in the agent's log."""
+"""Checks the options jobs and messages when a State is opened.
+
+A wrong function would otherwise fail only when the agent calls it, and show only in the log.
+"""
 
 import inspect
 from collections.abc import Callable, Mapping
@@ -47,7 +50,7 @@ def _functions_of(option: str, functions: object) -> Functions:
         )
     for name in functions:
         check_name(name)
-    return dict(functions)  # the agent knows only the names of this moment
+    return dict(functions)  # a copy, because the agent learns the names only once
 
 
 def _is_async(function: Callable[..., object]) -> bool:
@@ -56,7 +59,8 @@ def _is_async(function: Callable[..., object]) -> bool:
 
 def _check_parameters(subject: str, function: Callable[..., object], *parameters: str) -> None:
     try:
-        # A decorator may supply further arguments.
+        # Check the signature of a decorator's wrapper, and not that of the function inside. The
+        # decorator may supply further arguments itself.
         inspect.signature(function, follow_wrapped=False).bind(*parameters)
     except TypeError:
         raise TypeError(f"{subject} must take the parameters ({', '.join(parameters)})") from None

@@ -1,8 +1,8 @@
-"""The first line of a row that has jobs or messages, or has received a message.
+"""The header: the first line of a row that contains jobs or messages, or has received a message.
 
     j{"jobs":[{"t":"57344-Q3...","name":"answer","at":1799000000000}],"receipts":[],"floor":0}
 
-berth's docs/internals/jobs.md has the fields. Go's package jobs has the same rules.
+berth's docs/internals/jobs.md describes the fields. Go's package jobs follows the same rules.
 """
 
 import json
@@ -15,7 +15,8 @@ from ._limits import ENTRIES_BYTES_MAX
 from ._time import NEVER
 from ._value import print_json, size_of
 
-# A job, or with "to" a message. It keeps the fields that this release does not know.
+# An entry is a job, or a message if it has the field "to". It is a plain dict, so that fields which
+# only a newer version of the library knows survive a write.
 Entry = dict[str, Any]
 
 PREFIX = "j"
@@ -23,17 +24,22 @@ PREFIX = "j"
 
 @dataclass(slots=True)
 class Header:
-    """Only a draft may be modified, so a change that fails leaves the row's header as it was."""
+    """A parsed header.
 
-    # The JSON of each entry, by its token. So a write prints only the entries that it changes.
+    To modify a header, call draft, and modify the result. If the change then fails, the header in
+    the key's copy is still that of the stored row.
+    """
+
+    # The JSON of each entry, by its token. A write then encodes only the entries that have changed.
     texts: dict[str, str] = field(default_factory=dict)
     tokens_by_id: dict[str, str] = field(default_factory=dict)
-    entries_bytes: int = 0  # with a separator for each
-    # The tokens of the applied messages whose senders may not know that yet.
+    entries_bytes: int = 0  # the size of the texts, with a comma for each
+    # The tokens of the messages that this key has applied, and that their senders may still repeat.
     receipts: tuple[str, ...] = ()
     floor: int = 0  # the highest stamp of a message whose receipt is forgotten
 
-    # Since the last load or write: the tokens for the report, and the time for the alarm.
+    # The entries that have changed since the last load or write: their tokens, which the agent gets
+    # in the next report, and their earliest time, which the alarm must cover.
     changed: dict[str, None] = field(default_factory=dict)
     earliest_changed: float = NEVER
 
@@ -49,7 +55,7 @@ class Header:
         )
 
     def find(self, token: str) -> Entry | None:
-        """Each caller gets its own copy."""
+        """Returns the entry with a token, or None. The caller gets its own copy."""
         text = self.texts.get(token)
         entry: Entry | None = None if text is None else json.loads(text)
         return entry
@@ -58,14 +64,15 @@ class Header:
         return map(json.loads, self.texts.values())
 
     def earliest(self) -> float:
-        """Returns the time of the first attempt in Unix milliseconds, or NEVER."""
+        """Returns when the first entry is due, in Unix milliseconds, or NEVER."""
         at: float = min((entry["at"] for entry in self.entries()), default=NEVER)
         return at
 
     def add(self, entry: Entry) -> None:
-        """Replaces the job with the same id. A refusal changes nothing.
+        """Adds an entry, which replaces the job with the same id.
 
-        Only this method has a limit, so a full header can still record failures and become empty.
+        If the header would become too large, it raises and changes nothing. Only this method checks
+        that limit. So a full header can still record failed attempts, and its jobs can finish.
         """
         text = print_json(entry)
         replaced = self.tokens_by_id.get(entry.get("id", ""))
@@ -81,24 +88,28 @@ class Header:
         self._put(entry, text)
 
     def remove(self, token: str) -> None:
-        # Also if it is gone, because the agent may have missed that.
+        # Report the removal even if the entry is already gone, because the agent may not know that.
         self.changed[token] = None
         if entry := self.find(token):
             self.entries_bytes -= _bytes_of(self.texts.pop(token))
             self.tokens_by_id.pop(entry.get("id", ""), None)
 
     def finish(self, token: str) -> None:
-        """Removes a job for its own result. A report of that would abort it before its reply."""
+        """Removes a job because its result is being stored, and does not report that.
+
+        The agent would take the report for a cancellation, and abort the attempt just before its
+        reply. It learns of the removal from that reply instead.
+        """
         self.remove(token)
         del self.changed[token]
 
     def remove_jobs(self) -> None:
-        """A message that is committed must arrive, so it stays."""
+        """Removes all jobs, for a delete. Messages stay, because a committed one must arrive."""
         for token in [entry["t"] for entry in self.entries() if not entry.get("to")]:
             self.remove(token)
 
     def amend(self, amendment: dict[str, Any]) -> None:
-        """Applies what the agent's runner has decided. That revives no entry."""
+        """Applies a change by the agent's runner to an entry, unless that entry is already gone."""
         entry = self.find(amendment["t"])
         if entry is None or amendment.get("remove"):
             self.remove(amendment["t"])
@@ -111,12 +122,15 @@ class Header:
         self._put(entry, print_json(entry))
 
     def take_changed(self) -> Iterable[str]:
-        """Follows a load or a write, and returns the tokens of what that has changed."""
+        """Returns the tokens of the entries that have changed, and starts a new record."""
         changed, self.changed, self.earliest_changed = self.changed, {}, NEVER
         return changed
 
     def column_with(self, value: str | None) -> str | None:
-        """Without content, the row is again one that a State without jobs can read."""
+        """Returns the text that a row stores for this header and a value.
+
+        An empty header is left out, so that a State without jobs can read the row again.
+        """
         if not (self.texts or self.receipts or self.floor):
             return value
         entries, receipts = ",".join(self.texts.values()), print_json(self.receipts)
@@ -139,7 +153,7 @@ NO_HEADER = Header()
 
 
 def split_header(identity: str, column: str) -> tuple[Header, str | None]:
-    """Returns the header of a column that starts with PREFIX, and the rest."""
+    """Splits a column that starts with PREFIX into its header and the rest."""
     line, newline, rest = column.removeprefix(PREFIX).partition("\n")
     try:
         if not newline:

@@ -1,4 +1,4 @@
-"""What the functions of the options jobs and messages get."""
+"""The types of the arguments that the user's functions for jobs and messages get."""
 
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
@@ -9,12 +9,15 @@ from ._key import Key
 
 T = TypeVar("T")
 
-# It modifies the value in place. With two required parameters, it also gets the Key.
+# A change modifies the value in place. If it has two required parameters, it also gets the Key.
 ChangeFunction = Callable[[T], None] | Callable[[T, Key], None]
 
 
 class Canceled(threading.Event):
-    """A plain Event is always true, so `if job.canceled: return` would drop each job."""
+    """An Event that is true only once it is set.
+
+    A plain Event is always true, so `if job.canceled: return` would end each job without its work.
+    """
 
     def __bool__(self) -> bool:
         return self.is_set()
@@ -23,16 +26,16 @@ class Canceled(threading.Event):
 @dataclass(frozen=True)
 class _JobFields(Generic[T]):
     key: str
-    value: T  # a copy, from the start of this attempt
+    value: T  # a copy of the key's value at the start of this attempt
     args: Any
     token: str  # the same in each attempt, so it can be the idempotency key of a side effect
-    attempt: int  # from 1
+    attempt: int  # the number of this attempt, from 1
     _update: Callable[[Any], Any] = field(repr=False)
 
 
 @dataclass(frozen=True)
 class Job(_JobFields[T]):
-    """One attempt for a job of a State. It has a thread of its own."""
+    """One attempt of a job of a State. Each attempt runs in a thread of its own."""
 
     # Set once the job is canceled, replaced or deleted, or its key must move.
     canceled: threading.Event = field(repr=False)
@@ -49,9 +52,10 @@ class Job(_JobFields[T]):
 
 @dataclass(frozen=True)
 class AsyncJob(_JobFields[T]):
-    """One attempt for a job of an AsyncState.
+    """One attempt of a job of an AsyncState.
 
-    Its task is canceled once the job is canceled, replaced or deleted, or its key must move.
+    The attempt's task is canceled once the job is canceled, replaced or deleted, or its key must
+    move.
     """
 
     @overload

@@ -1,4 +1,8 @@
-"""Keeps the results of jobs whose commit has failed, so that the next attempt only commits."""
+"""Keeps the result of a job in memory if the write that should store it has failed.
+
+The job's next attempt then only repeats the write, so an outage of the database repeats no side
+effect.
+"""
 
 import threading
 import time
@@ -23,7 +27,11 @@ class KeptResults:
             self._by_token[token] = Kept(result, time.monotonic() + KEPT_RESULT_SECONDS)
 
     def find(self, token: str) -> Kept | None:
-        """Also frees the results of jobs that have moved, or were canceled."""
+        """Returns the kept result of a job, or None.
+
+        It first discards all expired results. A job that has moved or was canceled has no next
+        attempt in this process, so nothing else would free its result.
+        """
         with self._guard:
             while self._by_token:
                 oldest, kept = next(iter(self._by_token.items()))

@@ -17,9 +17,11 @@ TOKEN_RANDOM_BYTES = 10
 
 
 class Key:
-    """What a change with two required parameters gets. It works only inside that change.
+    """The second argument of a change, with which it schedules jobs and sends messages.
 
-    Its calls are stored together with the value, or not at all. One that raises has no effect.
+    A change gets a Key if it has two required parameters, and may use it only until it returns. The
+    effects of the calls are stored in the same write as the value, or not at all. A call that
+    raises has no effect.
     """
 
     __module__ = "berth_state"
@@ -46,16 +48,17 @@ class Key:
         self._add(entry | {"at": milliseconds_of_job(at)}, args)
 
     def cancel(self, id: str) -> None:
-        """Removes the job with an id, if there is one. If it is running, it stores nothing more."""
+        """Removes the job with an id, if there is one. A running attempt can store nothing more."""
         self._job_names_for("cancel", "jobs")
         check_id(id)
         if token := self._change.header.tokens_by_id.get(id):
             self._change.draft().remove(token)
 
     def send(self, kind: str, key: str, name: str, args: Any = None) -> None:
-        """Adds a message, which changes its receiver exactly once, in this key's order.
+        """Adds a message, which changes its receiver exactly once.
 
-        name is one of the receiver's option messages. args is up to 64 KiB of JSON.
+        The messages of one key to one receiver are applied in the order in which they were sent.
+        name must be in the receiver's option messages. args is up to 64 KiB of JSON.
         """
         self._job_names_for("send", "messages")
         receiver = receiver_of(kind, key)
@@ -72,7 +75,8 @@ class Key:
     def _add(self, entry: Entry, args: object) -> None:
         if args is not None:
             entry["args"] = _checked_args(args)
-        # The epoch tells the agent whether an earlier owner may have begun an attempt.
+        # The token starts with the current epoch. If the agent finds a token with an earlier epoch,
+        # it knows that a previous owner may already have begun an attempt.
         token = f"{self._change.epoch}-{secrets.token_hex(TOKEN_RANDOM_BYTES)}"
         self._change.draft().add({"t": token} | entry)
 
@@ -90,7 +94,7 @@ class Key:
 
 
 class KeyedChange:
-    """One run of a function that takes a Key. It collects what that Key does."""
+    """One run of a change that takes a Key. It collects the effects of that Key's calls."""
 
     def __init__(
         self,
@@ -104,7 +108,7 @@ class KeyedChange:
         self.header = header
         self.job_names = job_names
         self.value: object = None
-        self.deleted_text: str | None = None  # the value at the call of delete
+        self.deleted_text: str | None = None  # the value as JSON when key.delete was called
         self.is_running = False
         self._change = change
         self._is_draft = False
@@ -122,7 +126,7 @@ class KeyedChange:
         return self.header
 
     def has_deleted(self, text: str) -> bool:
-        """Follows the change, which has left the value as text."""
+        """Reports whether the change has called key.delete. text is the value after the change."""
         if self.deleted_text not in (None, text):
             raise TypeError(
                 "the change has modified the value after key.delete(), which would not be stored: "
@@ -132,15 +136,23 @@ class KeyedChange:
 
 
 def takes_key(change: Callable[..., object]) -> bool:
-    """A parameter with a default does not count, as in lambda value, item=item: ..."""
+    """Reports whether a change has a second required parameter, and so gets a Key.
+
+    A parameter with a default does not count. Python code often binds a variable in that way, as in
+    lambda value, item=item: ...
+    """
     return len(_required_parameters(change)) >= 2
 
 
 def _required_parameters(function: object) -> tuple[str, ...]:
-    """Returns the positional ones. inspect.signature would take longer than a small update."""
+    """Returns the names of the positional parameters that have no default.
+
+    This runs for each update, and inspect.signature would take longer than a small update does.
+    """
     if isinstance(function, FunctionType):
         code = function.__code__
-        if code.co_flags & CO_VARARGS and hasattr(function, "__wrapped__"):  # a decorator
+        # A decorator's wrapper takes *args, so the function inside decides.
+        if code.co_flags & CO_VARARGS and hasattr(function, "__wrapped__"):
             return _required_parameters(function.__wrapped__)
         return code.co_varnames[: code.co_argcount - len(function.__defaults__ or ())]
     if isinstance(function, MethodType):

@@ -1,6 +1,7 @@
 """One connection to berth agent, with calls in both directions.
 
-berth's docs/internals/link.md has the protocol. A thread or an event loop calls receive.
+berth's docs/internals/link.md describes the protocol. A Link has no thread of its own: a State
+calls receive from a thread, and an AsyncState from its event loop.
 """
 
 import itertools
@@ -18,28 +19,30 @@ from ._limits import TIMEOUT_SECONDS
 from ._log import logger
 from ._value import print_json
 
-# A line of JSON: a call, or without "op" the reply to the other side's call "n".
+# A frame is one line of JSON. With "op", it is a call with the number "n". Without "op", it is the
+# reply to the other side's call with that number.
 Frame = dict[str, Any]
 
 CLOSED: Frame = {"error": "the link to the agent has closed"}
 
 
 class Request:
-    """A call of the agent, which needs one reply."""
+    """A call that the agent has made to the State. It must get exactly one reply."""
 
     def __init__(self, frame: Frame, reply: Callable[[Frame], None]) -> None:
         self.frame = frame
         self.reply = reply
-        self.on_stop: Callable[[], object] = lambda: None  # also if the link closes
+        # Is called if the agent tells the State to stop this call, or if the link closes.
+        self.on_stop: Callable[[], object] = lambda: None
         self.is_stopped = False
-        self.is_handler_error = False  # a failure now is that of a job's own function
+        self.is_handler_error = False  # true while an error would come from the user's function
 
     def stop(self) -> None:
         self.is_stopped = True
         self.on_stop()
 
     def log_failure(self) -> None:
-        """Runs in an except clause. A call that was told to stop is expected to fail."""
+        """Logs the exception that is being handled, unless the call was told to stop."""
         if not self.is_stopped:
             op, key = self.frame["op"], self.frame.get("key")
             logger.exception("the agent's call %s for the key %s has failed", op, key)
@@ -50,7 +53,10 @@ class Request:
 
 class Link:
     def __init__(self, url: str, hello: Frame, handle: Callable[["Link", Request], None]) -> None:
-        """handle must not block. The agent is on loopback, so neither does connecting."""
+        """Connects to the agent, which is on loopback, so that takes no noticeable time.
+
+        handle gets the agent's calls. It must not block, because no frame is read meanwhile.
+        """
         address = urlsplit(url)
         self.socket = socket.create_connection(
             (address.hostname, address.port or 0), TIMEOUT_SECONDS
@@ -58,8 +64,10 @@ class Link:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.on_close: Callable[[], object] = lambda: None
 
-        self.right = "none"  # to serve: "none", "lent" or "own"
-        # No higher epoch has ended. Each has its own writers, so that neither needs a lock.
+        self.right = "none"  # the right to serve: "none", "lent" or "own"
+        # The higher of these two is the highest epoch that has ended. The first comes from the
+        # reply to "serve", and the second from the agent's calls "ended". Different threads write
+        # them, so a single field would need a lock.
         self.ended_before_right = 0
         self.ended_since = 0
 
@@ -69,17 +77,20 @@ class Link:
         self._sending = threading.Lock()
         self._unread = b""
         self._numbers = itertools.count(1)
-        self._awaited: dict[int, Callable[[Frame], None]] = {}  # the own calls without a reply
+        self._awaited: dict[int, Callable[[Frame], None]] = {}  # calls that wait for a reply
         self._running: dict[int, Request] = {}
         self._send(hello | {"pid": self._pid, "secret": address.path[1:]})
 
     @property
     def is_open(self) -> bool:
-        """After a fork, the link belongs to the parent."""
+        """Is false in the child of a fork too, because the link still belongs to the parent."""
         return not self.is_closed and self._pid == os.getpid()
 
     def call(self, frame: Frame, on_reply: Callable[[Frame], None]) -> None:
-        """The reply may have an error. The agent limits the time of each call."""
+        """Sends a call, and later passes its reply, which may be an error, to on_reply.
+
+        There is no timeout here, because the agent limits the time of each call.
+        """
         n = next(self._numbers)
         self._awaited[n] = on_reply
         self._send(frame | {"n": n})
@@ -96,7 +107,7 @@ class Link:
         try:
             data = self.socket.recv(1 << 16)
         except TimeoutError:
-            return  # the timeout is meant for sending
+            return  # the socket's timeout is only for sending; an idle link is fine
         except OSError:
             data = b""
         if not data:
@@ -110,7 +121,7 @@ class Link:
         was_open, self.is_closed = self.is_open, True
         if not was_open:
             if self._pid != os.getpid():
-                self.socket.close()  # a shutdown would end the parent's link too
+                self.socket.close()  # unlike shutdown, this leaves the parent's link open
             return
         self.on_close()
         with suppress(OSError):

@@ -1,4 +1,4 @@
-"""What list yields."""
+"""The types of the items that the method list yields."""
 
 from typing import Generic, NamedTuple, TypeVar
 
@@ -15,11 +15,14 @@ class ListedJob(NamedTuple):
     to: str | None  # the receiver of a message, as kind/key
     at: float  # of the next attempt, in Unix seconds
     attempts: int
-    error: str | None  # of the last attempt
+    error: str | None  # the error of the last attempt
 
 
 class Listed(tuple[str, T], Generic[T]):
-    """The pair of a key and its value. As in os.stat_result, a further field has only a name."""
+    """The pair of a key and its value.
+
+    The attribute jobs is no part of the tuple, so that `for key, value in ...` works.
+    """
 
     jobs: list[ListedJob]
 
@@ -33,6 +36,7 @@ class Listed(tuple[str, T], Generic[T]):
 
 
 def listed_jobs(header: Header) -> list[ListedJob]:
+    """Omits the messages that have arrived, and only wait until their receipts are forgotten."""
     return [
         ListedJob(
             name=entry["name"],

@@ -5,7 +5,7 @@ import re
 from ._error import class_of
 from ._limits import ID_BYTES_MAX, KEY_BYTES_MAX, KIND_BYTES_MAX, NAME_BYTES_MAX
 
-# As in Go's placement.Identity.
+# The same rules as for Go's placement.Identity.
 _KIND = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 _CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
@@ -19,7 +19,11 @@ def check_id(job_id: object) -> None:
 
 
 def receiver_of(kind: str, key: str) -> str:
-    """A message to an invalid identity could never be delivered, and nothing discards one."""
+    """Returns the identity of a message's receiver, and raises if it is invalid.
+
+    A message to an invalid identity could never be delivered, and would stay in its sender's row
+    for ever.
+    """
     _check_text("the receiver's kind", kind, KIND_BYTES_MAX)
     if not _KIND.fullmatch(kind):
         raise TypeError(
@@ -27,7 +31,7 @@ def receiver_of(kind: str, key: str) -> str:
             'use an ASCII letter or digit, and then letters, digits, ".", "_" or "-"'
         )
     _check_line("the receiver's key", key, KEY_BYTES_MAX)
-    return "/".join((kind, key))  # a format would print the name of an Enum
+    return "/".join((kind, key))  # an f-string would print the name of an Enum, not its value
 
 
 def _check_line(subject: str, text: object, bytes_max: int) -> None:

@@ -1,10 +1,13 @@
-"""Brings a stored value into the shape of this release, and keeps older ones from a newer shape.
+"""Migrates a stored value to the shape that this release of the application expects.
 
-A row starts with the number of the steps of migrate that have run, as with Schema in Go's sqlstate:
+A stored value starts with its schema number, which counts the steps of migrate that it has had, as
+with Schema in Go's sqlstate:
 
     v2:{"items":[]}
 
-The prefix makes the row invalid JSON. So even the versions that know no steps refuse it.
+An older release that has fewer steps rejects such a row, instead of misreading and overwriting it.
+The prefix also makes the row invalid JSON, so even a version of the library that knows no steps
+rejects it.
 """
 
 import json
@@ -44,7 +47,7 @@ class Shape:
         self._initial = initial
         self._job_names = job_names
         self._steps: tuple[Migration, ...] = ()
-        self._add_fields: Callable[[Any], None] | None = None  # a migrate that is no list
+        self._add_fields: Callable[[Any], None] | None = None  # if migrate is one function
         if callable(migrate):
             self._add_fields = migrate
         elif isinstance(migrate, list | tuple) and all(map(callable, migrate)):
@@ -53,7 +56,7 @@ class Shape:
             raise TypeError("migrate must be a list of functions: write migrate=[first, second]")
         value = json.loads(initial)
         self._defaults: dict[str, Any] = value if isinstance(value, dict) else {}
-        self.fields = self._defaults.keys()  # each value has these
+        self.fields = self._defaults.keys()  # the top-level fields, which each value gets
         self.schema = len(self._steps)
         self.has_jobs = job_names is not None
 
@@ -62,6 +65,7 @@ class Shape:
         return text if text is None or self.schema == 0 else f"v{self.schema}:{text}"
 
     def read(self, owner: Owner, column: str | None) -> Current:
+        """Parses a row, runs its missing steps, and adds missing fields. It stores nothing."""
         identity = owner.identity
         header, column = self.split_header(identity, column)
         if column is None:
@@ -82,14 +86,18 @@ class Shape:
                 return Current(None, header, is_migrated)
             text, value = encoded.text, encoded.value
         if self._add_fields:
-            # It runs at each load, and stops no older release. Both are safe only if it adds.
+            # A single function has no schema number. So it runs at each load, and an older release
+            # still accepts its result. Both are safe only if the function does nothing but add
+            # fields.
             added = apply(self._add_fields, text)
-            # Another language or a column of jsonb writes the same value as another text.
+            # A different text does not prove a change: another language, or a column of the type
+            # jsonb, prints the same value in another way.
             if added.text != text and _has_additions(value, added.value, ""):
                 text, value = added.text, added.value
                 is_migrated = True
 
-        # The defaults come last. A step expects the old shape, and would convert a new default.
+        # Add the missing fields of the initial value only after the steps. A step expects the old
+        # shape, and would convert a field that already has the new one.
         if isinstance(value, dict) and not self.fields <= value.keys():
             missing = {name: field for name, field in self._defaults.items() if name not in value}
             text = encode(value | missing).text
@@ -107,13 +115,16 @@ class Shape:
 
 
 def split_schema(column: str) -> tuple[int, str]:
-    """Returns the number of the steps that a row has had, and its JSON."""
+    """Splits a stored value into its schema number and its JSON."""
     prefix = _PREFIX.match(column)
     return (int(prefix[1]), column[prefix.end() :]) if prefix else (0, column)
 
 
 def _parse_stored(identity: str, text: str) -> Any:
-    """Go can also store a scalar. No change may overwrite that."""
+    """Returns the stored object or array, and raises for anything else.
+
+    A Go service can also store a number or a string, which this library must not overwrite.
+    """
     try:
         value = json.loads(text)
     except ValueError:
@@ -124,7 +135,10 @@ def _parse_stored(identity: str, text: str) -> Any:
 
 
 def _has_additions(before: Any, after: Any, path: str) -> bool:
-    """Reports whether after has more fields, at any depth. Raises if it differs in another way."""
+    """Reports whether after has more fields than before, at any depth.
+
+    It raises if the two differ in any other way.
+    """
     if isinstance(before, dict) and isinstance(after, dict):
         fields = [
             _has_additions(field, after.get(name, _MISSING), f"{path}.{name}")
@@ -135,7 +149,7 @@ def _has_additions(before: Any, after: Any, path: str) -> bool:
         elements = [_has_additions(old, after[i], f"{path}[{i}]") for i, old in enumerate(before)]
         return any(elements)
     if before is None and after is not _MISSING:
-        return after is not None  # None stands for a missing field
+        return after is not None  # a field that was None counts as missing, so it may be filled
     if before == after and isinstance(before, bool) == isinstance(after, bool):  # as 1 == True
         return False
     changed = f'the field "{path.removeprefix(".")}"' if path else "the value"

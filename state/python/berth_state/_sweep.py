@@ -1,4 +1,8 @@
-"""Finds the rows that a load would change or give an alarm, and has their owners load them."""
+"""Implements sweep, which migrates rows and restores alarms without waiting for requests.
+
+It reads the whole table, and finds the rows that need a migration or an alarm. Only a key's owner
+may write its row or set its alarm, so the sweep asks the agent to have each such key loaded there.
+"""
 
 from collections.abc import Generator
 from typing import Any
@@ -13,7 +17,7 @@ from ._time import NEVER
 
 
 class Sweep:
-    """One call of sweep. A key that fails keeps no other from its load."""
+    """One call of sweep. If a key fails, the sweep continues, and raises only at its end."""
 
     def __init__(self, kind: Kind[Any]) -> None:
         self._kind = kind
@@ -27,7 +31,11 @@ class Sweep:
         return self._after is not None
 
     def next_page(self) -> Generator[Query | Ask, Result, list[str]]:
-        """Returns the identities that the caller must load, because its store is in memory."""
+        """Sweeps the next page of the table.
+
+        A store in memory has no agent, so the result is then the identities that the caller must
+        load itself. Otherwise it is empty.
+        """
         page = yield from read_page(self._kind.name, self._after or "")
         self._after = page.after
         identities = [name for name, column in page.rows if self._needs_load(name, column)]
@@ -52,4 +60,4 @@ class Sweep:
             text, header, is_migrated = self._kind.shape.read(Owner(identity, 0), column)
             return is_migrated or bool(header.texts) or self._kind.deadline_of(text) != NEVER
         except Exception:
-            return True  # its owner reports the error
+            return True  # the load will fail too, and so report the row

@@ -1,4 +1,4 @@
-"""Reads the time of a deadline or a job."""
+"""Checks the time of a deadline or a job, and converts it between seconds and milliseconds."""
 
 import math
 import time
@@ -9,7 +9,8 @@ Deadline = float | datetime | None
 
 NEVER = math.inf
 
-# The agent accepts no other times. A duration is too early, and milliseconds are too far ahead.
+# The agent accepts only times in this range. That catches two common mistakes: a duration such as
+# 60 is too early, and a time in milliseconds is too far ahead.
 EARLIEST_SECONDS = 946_684_800  # the year 2000
 AHEAD_SECONDS_MAX = 99 * 365 * 86_400
 
@@ -35,18 +36,18 @@ def milliseconds_of_job(at: object) -> int:
 
 
 def milliseconds_of(seconds: float) -> int:
-    """Rounds up, or the alarm could come before the deadline has passed."""
+    """Rounds up, because an alarm that came before its deadline would find nothing due."""
     return math.ceil(seconds * 1000)
 
 
 def now_in_milliseconds() -> int:
-    """Rounds down, so that a job with this time is due."""
+    """Rounds down, so that a job with this time is due immediately."""
     return int(time.time() * 1000)
 
 
 def _seconds_of(deadline: object) -> float | None:
     seconds = deadline
-    # A naive datetime means another time in each time zone.
+    # A datetime without a time zone is invalid, because members in different zones would disagree.
     if isinstance(deadline, datetime) and deadline.utcoffset() is not None:
         seconds = deadline.timestamp()
     latest = time.time() + AHEAD_SECONDS_MAX

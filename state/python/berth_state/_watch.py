@@ -1,4 +1,7 @@
-"""Knows the watches of each key, and wakes them once its value may have changed, or it stops."""
+"""Keeps track of the running calls of watch.
+
+A watch is woken when its key's value may have changed, and is ended when its key stops.
+"""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -11,7 +14,11 @@ from ._owner import Owner
 
 
 class Watch:
-    """One call of watch. It reads the value after each wake, so a slow caller skips some."""
+    """One call of watch.
+
+    It has no queue of values, but reads the current one after each wake. So a slow caller skips
+    values.
+    """
 
     def __init__(self, owner: Owner, wake: Callable[[], None]) -> None:
         self.owner = owner
@@ -35,15 +42,17 @@ class Watch:
 class Watches:
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
-        # The collector may close an abandoned iterator in a thread that holds this lock.
+        # The lock is reentrant because the garbage collector may close an abandoned iterator of
+        # watch, and so remove its Watch, in a thread that already holds the lock.
         self._guard = threading.RLock()
         self._by_identity: dict[str, set[Watch]] = {}
-        # The agent replies to outlast only at the key's stop, so all its watches share one call.
+        # The link on which each key has an open call "outlast". The agent replies only when the key
+        # stops, so all watches of a key share one call.
         self._outlasting: dict[Owner, Link] = {}
 
     @contextmanager
     def add(self, owner: Owner, wake: Callable[[], None]) -> Iterator[Watch]:
-        """Precedes the first read, so that no write falls in between."""
+        """Registers a watch. Call it before the first read, so that the watch misses no write."""
         watch = Watch(owner, wake)
         with self._guard:
             watches = self._by_identity.setdefault(owner.identity, set())
@@ -57,14 +66,18 @@ class Watches:
                     del self._by_identity[owner.identity]
 
     def end_at_stop(self, owner: Owner) -> None:
-        """Follows a read. A request that goes on watching would hold up the key's move."""
+        """Makes the watches of a key end when the key begins to stop. Call it after a read.
+
+        A key moves only after its last request, so a request that kept watching would delay that.
+        """
         link = self._agent.link
         if link is None or self._outlasting.get(owner) is link:
             return
         self._outlasting[owner] = link
 
         def end(reply: Frame) -> None:
-            self._outlasting.pop(owner, None)  # first, so that a later watch calls again
+            # Remove the call first, so that a watch that starts from now on makes a new one.
+            self._outlasting.pop(owner, None)
             reason = reply.get("error") or "the key is moving, or was released"
             for watch in self._of(owner.identity):
                 if watch.owner == owner:

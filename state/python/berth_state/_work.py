@@ -1,4 +1,8 @@
-"""The steps with which State and AsyncState share the work for the agent's calls."""
+"""The steps of the work for a call of the agent.
+
+Such work is a generator that yields these steps, and gets their results. A State performs a step in
+a thread, and an AsyncState awaits it, so both classes can share the generators.
+"""
 
 import threading
 from collections.abc import Callable, Generator
@@ -11,7 +15,7 @@ from ._owner import Owner
 
 
 class Access(NamedTuple):
-    """Reads or changes a key, like a request. Its result is the Content afterwards."""
+    """Reads a key, or changes it if edit is set. Its result is the key's Content afterwards."""
 
     owner: Owner
     edit: Edit | None = None
@@ -24,9 +28,9 @@ class RunJob(NamedTuple):
     function: Callable[[Any], Any]
     fields: tuple[str, Any, Any, str, int]  # key, value, args, token and attempt
     canceled: threading.Event
-    # Returns the Change of a function for job.update, and the step that stores it.
+    # For job.update: takes the user's function, and returns its Change and the step that stores it.
     prepare_update: Callable[[Any], tuple[Change, Access]]
 
 
-# It returns the reply.
+# The generator's return value is the reply to the agent.
 Work = Generator[Access | RunJob, Any, Frame]
