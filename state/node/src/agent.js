@@ -1,11 +1,12 @@
-// What a State needs from the agent that has started its process.
+// The calls that a State makes to the agent that has started its process.
 //
-// A copy in memory is current only while two things hold:
+// A State keeps a copy of each active key's row in memory. That copy is current only while two things hold:
 //
-//   1. No other process of the service writes the row. The agent lets only one serve.
-//   2. The key has not moved. The agent says when an epoch ends.
+//   1. No other process of the service writes the row. So the agent gives only one State the right to serve a table.
+//   2. The key has not moved to another owner. So the agent tells the State when a key's epoch ends.
 //
-// Opening a State takes nothing, so any process may import its module. Its first call asks for the right to serve.
+// Opening a State does not take the right to serve, so a script or a parent process may import the module that opens
+// it. The State asks for the right at its first call.
 
 /** @import { Copies } from "./copies.js" */
 /** @import { Frame, Handler } from "./link.js" */
@@ -15,12 +16,12 @@ import { Link } from "./link.js";
 import { TEST_EPOCH } from "./memory.js";
 
 /**
- * A Session is what holds for one link.
+ * A Session is one link, with what the State has learned over it. A new link starts without that knowledge.
  *
  * @typedef {object} Session
  * @property {Link} link
- * @property {"none" | "lent" | "own"} right to serve; the agent can take a lent one away
- * @property {bigint} endedMax no higher epoch has ended
+ * @property {"none" | "lent" | "own"} right the right to serve; the agent can take a lent right away
+ * @property {bigint} endedMax the highest epoch that has ended
  */
 
 /** Returns the address of the agent's link, or undefined if no agent has started this process. */
@@ -61,16 +62,17 @@ export class Agent {
     this.#copies = copies;
   }
 
-  /** Is false in a test or a script. */
+  /** Whether an agent has started this process. That is not so in a unit test or a script. */
   get exists() {
     return this.#url !== undefined;
   }
 
   /**
-   * Tells the agent of the State, so that a deadline needs no request first.
+   * Connects to the agent, and describes the State. The agent can then call it for a deadline or a job before any
+   * request has arrived.
    *
    * @param {{ table: string, tableId: string, steps: number, hasDeadline: boolean, hasJobs?: boolean, jobs?: string[] }} state
-   * @param {Handler} handle gets the calls that run the user's code
+   * @param {Handler} handle gets the agent's calls, except "table" and "ended"
    */
   open(state, handle) {
     this.#hello = { kind: this.#kind, ...state };
@@ -90,7 +92,8 @@ export class Agent {
   }
 
   /**
-   * The first calls of all keys share one call to the agent.
+   * Asks the agent for the right to serve. After a start, many keys need the right at the same time, so concurrent
+   * callers share one call.
    *
    * @param {boolean} isForAgent
    */
@@ -106,13 +109,15 @@ export class Agent {
     const call = { op: "serve", tableId: this.#hello.tableId, forRequest: !isForAgent };
     const { epoch = 0 } = await ask(session, call, `cannot serve the kind ${this.#kind}`);
     raiseEnded(session, BigInt(epoch));
-    // Another process may have served since the previous link.
+    // This link had no right so far. Another process may have served since the previous link closed, so the copies are
+    // stale.
     if (session.right === "none") this.#copies.clear();
     if (session.right !== "own") session.right = isForAgent ? "lent" : "own";
   }
 
   /**
-   * A new key has a higher epoch than all that have ended, so its load needs no call.
+   * Reports whether an owner's epoch has ended. A newly placed key has a higher epoch than all that have ended, so the
+   * usual load needs no call to the agent.
    *
    * @param {Owner} owner
    * @returns {Promise<boolean>}
@@ -127,10 +132,10 @@ export class Agent {
   /**
    * @param {Owner} owner
    * @param {number} at
-   * @param {"at" | "jobsAt"} field the first is for a deadline, and the second for a job or a message
+   * @param {"at" | "jobsAt"} field "at" for a deadline, and "jobsAt" for a job or a message
    */
   async setAlarm(owner, at, field = "at") {
-    if (!this.#url && owner.epoch === TEST_EPOCH) return; // the test calls State.alarm or runJobs in the agent's place
+    if (!this.#url && owner.epoch === TEST_EPOCH) return; // a unit test calls State.alarm or runJobs itself
     await ask(this.#connect(), { op: "alarm", ...this.#fieldsOf(owner), [field]: at }, `cannot set the alarm of ${owner.identity}`);
   }
 
@@ -145,7 +150,7 @@ export class Agent {
   /**
    * Returns once a key has begun to stop, or with an error once the link has closed.
    *
-   * @param {Owner} owner that has been read
+   * @param {Owner} owner a key that this State has read, so that it has a link
    * @returns {Promise<{ error?: string }>}
    */
   outlast(owner) {
@@ -154,7 +159,7 @@ export class Agent {
   }
 
   /**
-   * Has the owner of each key load it.
+   * Asks the agent to have each of the keys loaded by its owner.
    *
    * @param {string[]} keys
    * @returns {Promise<{ failures?: number, failure?: string }>}
@@ -176,7 +181,7 @@ export class Agent {
     return { key: identity.slice(this.#kind.length + 1), epoch: String(epoch) };
   }
 
-  /** Returns the session, which is a new one if the link has closed. */
+  /** Returns the current session. If there is none, or its link has closed, it opens a new link. */
   #connect() {
     if (!this.#url) {
       throw new TypeError("a deadline, a job, a message or a sweep needs berth agent, which has not started this process: call the State in your service");

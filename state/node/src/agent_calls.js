@@ -1,4 +1,5 @@
-// Handles the agent's calls for a key. berth's docs/internals/link.md and jobs.md have the frames.
+// Passes each call that the agent makes for a key to the part of the State that handles it. berth's
+// docs/internals/link.md and jobs.md describe the calls.
 
 /** @import { Alarm } from "./alarm.js" */
 /** @import { Row } from "./change.js" */
@@ -23,7 +24,7 @@ export async function serveAgent({ keys, alarm, turns, jobs, messages }, owner, 
   const { op } = call;
   if (op === "deadline" && turns) return timesOf(await turns.handleAlarm(owner, call.identity, signal), alarm);
   if (op === "deadline" && jobs) return timesOf(await keys.call(owner, undefined, "end"), alarm);
-  if (op === "visit") return timesOf(await keys.call(owner, undefined, "visit"), alarm); // the load stores the new steps
+  if (op === "visit") return timesOf(await keys.call(owner, undefined, "visit"), alarm); // the load runs and stores the missing steps
   if (op === "receive" && messages) return { ack: ackOf(await messages.receive(owner, call.delivery)) };
 
   if (op === "run" && jobs) await jobs.run(owner, call.token, call.attempt, signal);
@@ -33,7 +34,8 @@ export async function serveAgent({ keys, alarm, turns, jobs, messages }, owner, 
 }
 
 /**
- * Returns what the key's alarm must cover.
+ * Returns the reply to an alarm or a visit: the times of the key's deadline and of its earliest job or message. The
+ * agent sets the key's next alarm by them.
  *
  * @param {Row} row
  * @param {Alarm | undefined} alarm

@@ -1,4 +1,5 @@
-// The argument key of a change: checks its calls, and collects them in a new header.
+// Implements `key`, the second argument of a change. It checks each call, and collects the effects in a new header,
+// which is stored in the same write as the change.
 
 /** @import { Key as PublicKey } from "../index.js" */
 /** @import { Fields, Header } from "./header.js" */
@@ -9,7 +10,7 @@ import { AHEAD_MAX_MS, EARLIEST } from "./alarm.js";
 import { Entry } from "./header.js";
 import { encode, isContainer } from "./value.js";
 
-// The limits of Go's packages jobs and placement.
+// The same limits as in Go's packages jobs and placement.
 const NAME_BYTES_MAX = 64;
 const ID_BYTES_MAX = 512;
 const ARGS_BYTES_MAX = 64 << 10;
@@ -21,7 +22,7 @@ const CONTROL = /\p{Cc}/u;
 
 const SCHEDULE_OPTIONS = ["id", "at", "args"];
 
-/** A Draft is what one change has done to its key. A call that throws has done nothing. */
+/** A Draft collects what one change does through its `key`. A call that throws has no effect. */
 export class Draft {
   #owner;
   #jobNames;
@@ -46,7 +47,7 @@ export class Draft {
 
   /**
    * @param {string} usage
-   * @param {unknown[]} surplus JavaScript would ignore these arguments
+   * @param {unknown[]} surplus the extra arguments, which JavaScript would silently ignore
    */
   checkCall(usage, surplus) {
     if (!this.#isOpen) throw new TypeError(`key works only inside its change, so nothing would store this ${usage}`);
@@ -61,7 +62,7 @@ export class Draft {
     if (!this.#jobNames.has(name)) {
       throw new TypeError(`the option jobs has no job ${inspect(name)}: pass { jobs: { async name(job) { ... } } } to State.open`);
     }
-    // A Date has no fields, and so would mean "now".
+    // Reject schedule(name, date). A Date has no fields, so it would pass as empty options, and the job would run now.
     const isOptions = isContainer(options) && !Array.isArray(options) && !types.isDate(options);
     if (!isOptions || Object.keys(options).some((option) => !SCHEDULE_OPTIONS.includes(option))) {
       throw new TypeError("the only options of schedule are id, at and args: write key.schedule(name, { args: { ... } })");
@@ -86,7 +87,8 @@ export class Draft {
     checkReceiver(kind, key);
     checkName("the name of a message", name);
     const now = Date.now();
-    const stamp = Math.max(now, 1); // above the floor of a new key, even if a fake clock starts at zero
+    // A receiver's floor starts at zero, and the stamp must be above it, even if a test's fake clock starts at zero.
+    const stamp = Math.max(now, 1);
     this.#add(this.header, { t: this.#newToken(), name, at: now, args, to: `${kind}/${key}`, stamp });
   }
 
@@ -103,7 +105,8 @@ export class Draft {
   }
 
   /**
-   * Only this has a limit, so that a full header can still record failures and become empty.
+   * Adds an entry to the header. Only this method checks the header's size, so that a full header can still record
+   * failed attempts, and its jobs can finish.
    *
    * @param {Header} others
    * @param {Fields} fields
@@ -124,15 +127,19 @@ export class Draft {
     this.header = header;
   }
 
-  /** The runner tells from the epoch whether a job may have run before. */
+  /**
+   * A token starts with the current epoch. If the agent finds a token with an earlier epoch, it knows that a previous
+   * owner may already have begun an attempt.
+   */
   #newToken() {
-    const uuid = randomUUID(); // far cheaper than randomBytes. Its first and last parts are 80 random bits.
+    // randomUUID is far cheaper than randomBytes. The first and last parts of a UUID together are 80 random bits.
+    const uuid = randomUUID();
     return `${this.#owner.epoch}-${uuid.slice(0, 8)}${uuid.slice(24)}`;
   }
 }
 
 /**
- * The methods need no `this`, so a change may destructure them.
+ * The object that a change gets as `key`. Its methods do not use `this`, so a change may destructure them.
  *
  * @implements {PublicKey}
  */
@@ -164,7 +171,10 @@ export class Key {
     };
   }
 
-  /** A function such as add(counter, amount) would otherwise store "0[object Object]". */
+  /**
+   * Catches a change whose second parameter was meant for something else. If add(counter, amount) were passed to
+   * update, it would get the Key as its amount, and store "0[object Object]".
+   */
   [Symbol.toPrimitive]() {
     throw new TypeError("the second argument of a change is no text or number, but has schedule, cancel, send and delete");
   }
@@ -184,7 +194,7 @@ export function checkName(what, name) {
  * @param {number} bytesMax
  */
 function checkText(what, text, bytesMax) {
-  // Half a surrogate pair would reach Go as another character.
+  // JSON can carry half of a surrogate pair, but Go would decode it as another character.
   if (typeof text !== "string" || text === "" || !text.isWellFormed()) {
     throw new TypeError(`${what} is ${inspect(text)}: pass a string that is not empty, and is valid Unicode`);
   }
@@ -193,7 +203,8 @@ function checkText(what, text, bytesMax) {
 }
 
 /**
- * No owner could take a message for an invalid identity, so it would stay for ever.
+ * Throws if a receiver's identity is invalid. Such a message could never be delivered, and would stay in its sender's
+ * row for ever.
  *
  * @param {unknown} kind
  * @param {string} key
@@ -210,7 +221,8 @@ function checkReceiver(kind, key) {
 function toMilliseconds(time) {
   const at = types.isDate(time) ? time.getTime() : time;
   const now = Date.now();
-  // A delay or a number of seconds is before 2000. So is a fake clock that starts at zero.
+  // A time before the year 2000 is usually a mistake: a delay, or seconds instead of milliseconds. But a test's fake
+  // clock may start at zero, and such times are then valid.
   const earliest = now < EARLIEST ? 0 : EARLIEST;
   const isValid = typeof at === "number" && at >= earliest && at <= now + AHEAD_MAX_MS;
   if (!isValid) throw new TypeError(`invalid at ${inspect(time)}: pass a Date, or milliseconds such as Date.now() + 60_000`);

@@ -1,14 +1,15 @@
-// Keeps berth's alarm set for a key that has jobs or messages. It wakes the key after its owner has died.
+// Keeps the alarm set for a key that has jobs or messages, which are the entries of its header. While the key has an
+// owner, the agent starts due entries by itself. If that owner dies, the alarm activates the key on another member.
 //
-// Only the reply to the agent's call "deadline" postpones the alarm. So until that reply, an alarm that
-// is set also covers each later entry, and a stream of jobs needs no further call.
+// Only the State's reply to the agent's call "deadline" postpones the alarm. Until that reply, an alarm that was set
+// once also covers each entry with a later time, so a stream of new jobs needs no further call.
 
 /** @import { Agent } from "./agent.js" */
 /** @import { Header } from "./header.js" */
 /** @import { Owner } from "./owner.js" */
 import { NEVER } from "./alarm.js";
 
-/** An EntryAlarm is what one batch knows of that alarm. A deadline has its own bound, in alarm.js. */
+/** An EntryAlarm tracks that alarm during one batch of calls. alarm.js does the same for a key's deadline. */
 export class EntryAlarm {
   #agent;
   #owner;
@@ -28,32 +29,36 @@ export class EntryAlarm {
   }
 
   /**
-   * Precedes the write of a header. After a crash between the two, the alarm finds nothing due.
-   * In the other order, no owner would ever run the job.
+   * Sets the alarm for a header that is about to be written, unless the alarm already covers it. A crash between the
+   * two steps causes only a needless alarm. In the other order, it could leave a job that never runs.
    *
    * @param {Header} header
    */
   async cover(header) {
     if (header.earliest >= this.#setFor) return;
-    await this.#setting; // after a failure, the batch makes no further call, each of which could wait for its own timeout
+    // If an earlier call of this batch has failed, fail with its error. Each further call could wait for its own
+    // timeout.
+    await this.#setting;
     this.#setting = this.#agent.setAlarm(this.#owner, header.earliest, "jobsAt");
     await this.#setting;
     this.#setFor = header.earliest;
   }
 
   /**
-   * Returns the bound for the key's next batch.
+   * Ends a batch, and returns the earliest time that the alarm is known to cover. The key's next batch starts with that
+   * as setFor.
    *
    * @param {Header} header after this batch
    * @param {boolean} isAlarm whether the batch ends with a read for the alarm
    */
   async finish(header, isAlarm) {
-    // The reply postpones the alarm to the entries that this read has found.
+    // The reply to the agent will move the alarm to the earliest entry that this read has found.
     if (isAlarm) return header.earliest;
     try {
-      await this.cover(header); // a row that has just been loaded may have no alarm, as after a restore
+      // A row that has just been loaded may have no alarm, for example after a restore of the cluster.
+      await this.cover(header);
     } catch (error) {
-      // A read must work without a leader, and the next call tries again.
+      // Only warn, because a read must work while the cluster has no leader. The key's next call tries again.
       process.emitWarning(`cannot set the alarm for the stored jobs and messages of ${this.#owner.identity}: ${error}`, "StateWarning");
     }
     return this.#setFor;

@@ -1,13 +1,13 @@
-// The first line of a row that has jobs or messages, or has received a message:
+// The header is the first line of a row that contains jobs or messages, or has received a message:
 //
 //   j{"jobs":[{"t":"57344-3f…","name":"answer","at":1799000000000}],"receipts":[],"floor":0}
 //
-// berth's docs/internals/jobs.md has the fields, and Go's package jobs has the same operations.
+// berth's docs/internals/jobs.md describes the fields. Go's package jobs has the same operations.
 
 import { notStored } from "./error.js";
 
 /**
- * The stored fields of a job, or with `to` of a message.
+ * The stored fields of an entry. An entry is a job, or a message if it has the field `to`.
  *
  * @typedef {object} Fields
  * @property {string} t the token
@@ -23,16 +23,16 @@ import { notStored } from "./error.js";
  */
 
 /**
- * What the runner changes in an entry.
+ * A change that the agent's runner makes to an entry, such as the record of a failed attempt.
  *
  * @typedef {Pick<Fields, "t" | "tries" | "error" | "stamp" | "sent"> & { at?: number, remove?: boolean }} Amendment
  */
 
-/** For the objects around the text of an entry or a receipt. */
+/** Estimates of the memory that an entry needs besides its text, and that a receipt needs. */
 const ENTRY_OVERHEAD_BYTES = 200;
 const RECEIPT_BYTES = 64;
 
-/** An Entry keeps its JSON, so a write prints only the entries that are new. It never changes. */
+/** An Entry is an immutable job or message. It keeps its JSON, so that a write encodes only the new entries. */
 export class Entry {
   /**
    * @param {Fields} fields
@@ -52,26 +52,27 @@ export class Entry {
     return JSON.parse(this.json);
   }
 
-  /** @param {Amendment} amendment its missing fields change nothing */
+  /** @param {Amendment} amendment a field that it lacks stays as it is */
   amended({ sent, at, tries, error, stamp }) {
     const fields = this.fields();
     if (sent) Object.assign(fields, { sent, args: undefined, tries: undefined, error: undefined });
     if (at) fields.at = at;
     if (tries) fields.tries = tries;
     if (error) fields.error = error;
-    // A late amendment must not put the message below the receiver's floor again.
+    // The stamp only rises. Otherwise an amendment that arrives late could put the message below its receiver's floor
+    // again.
     if (stamp) fields.stamp = Math.max(fields.stamp ?? 0, stamp);
     return new Entry(fields);
   }
 }
 
-/** A Header never changes, so a change that throws leaves nothing behind. Its methods return a new one. */
+/** A Header is immutable, and its methods return a new one. So a change that throws leaves nothing behind. */
 export class Header {
   static EMPTY = new Header([], [], 0);
 
   /**
    * @param {readonly Entry[]} entries in the order in which they were added
-   * @param {readonly string[]} receipts the tokens of the applied messages whose senders may not know that yet
+   * @param {readonly string[]} receipts the tokens of the applied messages that their senders may still repeat
    * @param {number} floor the highest stamp of a message whose receipt is forgotten
    */
   constructor(entries, receipts, floor) {
@@ -90,14 +91,14 @@ export class Header {
     this.entriesBytes = bytes;
   }
 
-  /** About what the header takes in memory. */
+  /** An estimate of the memory that the header needs. */
   get memoryBytes() {
     return 2 * this.entriesBytes + ENTRY_OVERHEAD_BYTES * this.entries.length + RECEIPT_BYTES * this.receipts.length;
   }
 
   /** @param {string} token */
   find(token) {
-    return this.entries.findLast((entry) => entry.token === token); // a job that runs is usually a new one
+    return this.entries.findLast((entry) => entry.token === token); // the job that is running is usually a recent one
   }
 
   /** @param {Entry} entry */
@@ -111,12 +112,15 @@ export class Header {
     return kept.length === this.entries.length ? this : new Header(kept, this.receipts, this.floor);
   }
 
-  /** A message that is committed must arrive, and one that has arrived must not be applied again. So only the jobs go. */
+  /**
+   * Returns the header of a deleted key, which lacks only the jobs. The pending messages stay, because a committed
+   * message must arrive. The receipts and the floor stay, so that no received message is applied again.
+   */
   afterDelete() {
     return this.without((entry) => !entry.isMessage);
   }
 
-  /** @param {Amendment[]} amendments one for an entry that is gone changes nothing */
+  /** @param {Amendment[]} amendments an amendment for an entry that is gone is ignored */
   amended(amendments) {
     const byToken = new Map(amendments.map((amendment) => [amendment.t, amendment]));
     const entries = [];
@@ -138,7 +142,8 @@ export class Header {
   }
 
   /**
-   * A frozen sender may still hold a copy of these messages. Without their receipts, the floor refuses it.
+   * Forgets the receipts of some messages. An earlier owner of their sender may have been frozen, and still deliver a
+   * copy. So the floor rises to the messages' stamps, and rejects such a copy in place of the receipts.
    *
    * @param {Fields[]} messages
    */
@@ -149,7 +154,8 @@ export class Header {
   }
 
   /**
-   * Returns the column of a row. Without a header, that is the column of a State without jobs.
+   * Returns the text that a row stores: this header, followed by the rest. An empty header is left out, so that a State
+   * without jobs can read the row again.
    *
    * @param {string | null} rest
    */
@@ -167,7 +173,7 @@ export function hasHeader(column) {
 }
 
 /**
- * Undoes Header.before.
+ * Splits the text of a row into its header and the rest. It is the inverse of Header.before.
  *
  * @param {string} identity
  * @param {string | null} column
@@ -182,7 +188,7 @@ export function splitHeader(identity, column) {
 }
 
 /**
- * Returns undefined for an invalid header, which no change may overwrite.
+ * Returns undefined for an invalid header. The load then fails, so that no change overwrites the row.
  *
  * @param {string} line
  */

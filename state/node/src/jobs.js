@@ -1,4 +1,5 @@
-// Runs one attempt of a job, and commits its result. The agent decides when, and how often.
+// Runs one attempt of a job, and commits its result. The agent decides when an attempt starts, and how long to wait
+// after a failure.
 
 /** @import { ChangeWithKey, Job, JobHandler } from "../index.js" */
 /** @import { Changes, Edit, Row } from "./change.js" */
@@ -11,7 +12,7 @@ import { HandlerError, notStored, StateError } from "./error.js";
 import { keyOf } from "./owner.js";
 import { untilAborted } from "./turns.js";
 
-/** How long a result waits for the database. After that, its job runs again. */
+/** How long a result is kept in memory if its write has failed. After that, the job runs again. */
 const RESULT_KEPT_MS = 10 * 60_000;
 
 /**
@@ -22,16 +23,16 @@ const RESULT_KEPT_MS = 10 * 60_000;
  * @property {Keys} keys
  * @property {Changes} changes
  * @property {Reports} reports
- * @property {(owner: Owner, edit: Edit) => Promise<Row>} store like a request's change, which waits for onDeadline
+ * @property {(owner: Owner, edit: Edit) => Promise<Row>} store stores an edit, and like a request's change waits while onDeadline runs
  */
 
-/** The row no longer has an attempt's token. */
+/** Is thrown if the row no longer contains a job's token: the job was canceled, replaced or deleted. */
 class JobIsGone extends Error {}
 
 export class Jobs {
   #handlers;
   #parts;
-  /** @type {Map<string, { result: Result, timer: NodeJS.Timeout }>} those whose commit has failed, by token */
+  /** @type {Map<string, { result: Result, timer: NodeJS.Timeout }>} the results whose write has failed, by token */
   #uncommitted = new Map();
 
   /**
@@ -49,7 +50,7 @@ export class Jobs {
   }
 
   /**
-   * Returns once the result is committed, or the row lacks the token.
+   * Runs one attempt. It returns once the result is committed, or once it finds that the job is no longer stored.
    *
    * @param {Owner} owner
    * @param {string} token
@@ -60,7 +61,7 @@ export class Jobs {
     /** @type {Attempt} */
     const attempt = { owner, token, number, signal, hasEnded: false };
     try {
-      // A handler that ignores its signal must not hold up a move.
+      // The key cannot move until this call has replied, so do not wait for a handler that ignores its signal.
       await Promise.race([this.#runAndCommit(attempt), untilAborted(signal)]);
     } finally {
       attempt.hasEnded = true;
@@ -99,7 +100,8 @@ export class Jobs {
     const { changes } = this.#parts;
     /** @type {unknown} */
     let value;
-    // The job and its value are frozen, because a handler that modifies them would lose that change.
+    // The job and its value are frozen, so that a handler which modifies them gets an error. Nothing would store that
+    // change.
     /** @type {Job<any>} */
     const job = Object.freeze({
       key: keyOf(attempt.owner.identity),
@@ -118,13 +120,14 @@ export class Jobs {
     try {
       return checkResult(name, await handler(job));
     } catch (error) {
-      // Even a StateError, because each further attempt may repeat a costly side effect.
+      // After a HandlerError, the agent waits longer than in an outage. That is right even if the handler has thrown a
+      // StateError, because each further attempt may repeat a costly side effect.
       throw new HandlerError(error);
     }
   }
 
   /**
-   * Is job.update.
+   * Implements job.update. The change is stored only while this attempt is running, and the row still contains its job.
    *
    * @param {Attempt} attempt
    * @param {ChangeWithKey<any>} change
@@ -150,7 +153,8 @@ export class Jobs {
       await store(attempt.owner, (row) => this.#finish(attempt, result, row));
     } catch (error) {
       if (error instanceof JobIsGone) return;
-      // Any other error comes from the application, as from its option deadline.
+      // A StateError means that the write has failed. Any other error comes from the application's code, for example
+      // from its option deadline.
       if (!(error instanceof StateError)) throw error instanceof HandlerError ? error : new HandlerError(error);
       if (!attempt.signal.aborted) this.#keepUncommitted(attempt.token, result);
       throw error;
@@ -160,7 +164,8 @@ export class Jobs {
   }
 
   /**
-   * Returns a row without the job, and with its result.
+   * Returns the row without the job, and with the job's result applied. One write stores both, so the result is applied
+   * only once.
    *
    * @param {Attempt} attempt
    * @param {Result} result
@@ -169,7 +174,8 @@ export class Jobs {
    */
   #finish(attempt, result, row) {
     checkRunning(attempt);
-    // The token decides, inside the write. The signal can come too late, and a new job can have the same id.
+    // Check here, inside the write, that the job is still stored, because the signal for a canceled job can arrive too
+    // late. Compare the token and not the id, because a job that has replaced this one has the same id.
     const header = row.header.without((entry) => entry.token === attempt.token);
     if (header === row.header) throw new JobIsGone();
     const removed = { text: row.text, header };
@@ -179,7 +185,8 @@ export class Jobs {
   }
 
   /**
-   * The next attempt only commits, so an outage of the database repeats no side effect.
+   * Keeps a result whose write has failed. The job's next attempt then only repeats the write, so an outage of the
+   * database repeats no side effect.
    *
    * @param {string} token
    * @param {Result} result
@@ -199,8 +206,9 @@ export class Jobs {
 }
 
 /**
- * A stream's callback cannot await the progress that it stores. A cancel or a move then refuses that
- * change, which must not end the process as an unhandled rejection. A caller that awaits it still gets the error.
+ * Keeps a StateError of job.update from becoming an unhandled rejection, which would end the process. A job may store
+ * its progress from a stream's callback, which cannot await, and that update fails once the job is canceled or its key
+ * moves. A caller that does await the update still gets the error.
  *
  * @template T
  * @param {Promise<T>} update
@@ -221,7 +229,8 @@ function freezeAll(value) {
 }
 
 /**
- * The next attempt may be running, so a task that this one has left behind must not write.
+ * Throws if an attempt has ended, or was told to stop. The handler may have left a task behind, which must not write,
+ * because the next attempt may already be running.
  *
  * @param {Attempt} attempt
  */
@@ -236,7 +245,7 @@ function checkRunning({ owner, signal, hasEnded }) {
  */
 function checkResult(name, result) {
   if (result === undefined || typeof result === "function") return /** @type {Result} */ (result);
-  // It may be a new value, which nothing would store.
+  // The handler may have returned the key's new value, and would expect it to be stored.
   throw new TypeError(
     `the job ${name} must return a change or nothing: write return (value, key) => { ... }. ` +
     `It has returned ${result === null ? "null" : `a value of the type ${typeof result}`}`,

@@ -1,14 +1,15 @@
-// One connection to berth agent, with calls in both directions. berth's docs/internals/link.md has the protocol.
+// One connection to berth agent, with calls in both directions. berth's docs/internals/link.md describes the protocol.
 
 import { connect } from "node:net";
 import { inspect, types } from "node:util";
 import { HandlerError } from "./error.js";
 
 /**
- * A Frame is a line of JSON: a call, or without op the reply to the other side's call n.
+ * A Frame is one line of JSON. With `op`, it is a call with the number `n`. Without `op`, it is the reply to the other
+ * side's call with that number.
  *
  * @typedef {Record<string, any>} Frame
- * @typedef {(call: Frame, signal: AbortSignal) => Frame | Promise<Frame>} Handler aborts if the agent says stop
+ * @typedef {(call: Frame, signal: AbortSignal) => Frame | Promise<Frame>} Handler its signal aborts if the agent stops the call
  */
 
 const ERROR_LENGTH_MAX = 2000;
@@ -19,7 +20,7 @@ export class Link {
   #handle;
   #unread = "";
   #lastN = 0;
-  /** @type {Map<number, (reply: Frame) => void>} the own calls that have no reply yet */
+  /** @type {Map<number, (reply: Frame) => void>} the State's calls that have no reply yet */
   #awaited = new Map();
   #callers = 0;
   /** @type {Map<number, AbortController>} the agent's calls that are running */
@@ -32,7 +33,8 @@ export class Link {
    */
   constructor(url, hello, handle) {
     this.#handle = handle;
-    // Not fetch, which would obey the application's proxy.
+    // The link is plain TCP, because fetch would obey the application's proxy settings. An idle link must not keep the
+    // process from exiting, so the socket is unref'd.
     this.#socket = connect({ host: url.hostname, port: Number(url.port), noDelay: true }).setEncoding("utf8").unref();
     this.#socket.on("data", (text) => this.#receive(String(text)));
     this.#socket.on("error", (error) => this.close(error.message));
@@ -41,20 +43,21 @@ export class Link {
   }
 
   /**
-   * Returns the agent's reply, which may have an error. The agent limits the time of each call.
+   * Sends a call, and returns the agent's reply, which may be an error. There is no timeout here, because the agent
+   * limits the time of each call.
    *
    * @param {Frame} call
    * @returns {Promise<Frame>}
    */
   async call(call) {
-    if (this.#callers++ === 0) this.#socket.ref(); // only a caller keeps the process alive
+    if (this.#callers++ === 0) this.#socket.ref(); // the process must not exit while a caller waits
     const reply = await this.callInBackground(call);
     if (--this.#callers === 0) this.#socket.unref();
     return reply;
   }
 
   /**
-   * Is like call, but lets the process exit.
+   * Like call, but the process may exit while this call waits for its reply.
    *
    * @param {Frame} call
    * @returns {Promise<Frame>}
@@ -80,7 +83,8 @@ export class Link {
   /** @param {Frame} frame */
   send(frame) {
     if (this.isClosed) return;
-    // One commit can end many jobs. Their frames share a system call.
+    // One commit can end many jobs, each of which sends a frame. Corking until the next tick lets them share one system
+    // call.
     if (this.#socket.writableCorked === 0) {
       this.#socket.cork();
       process.nextTick(() => this.#socket.uncork());
@@ -123,10 +127,11 @@ export class Link {
 }
 
 /**
- * The result is never empty, which would mean success.
+ * Returns the text of an error for a reply. It is never empty, because the agent would take an empty error for a
+ * success.
  *
  * @param {any} error whatever the user's code has thrown
- * @param {boolean} withStack only the agent's log shows where onDeadline, a job or a message has failed
+ * @param {boolean} withStack adds the stack, because only the agent's log can show where onDeadline, a job or a message has failed
  * @returns {string}
  */
 export function describe(error, withStack = false) {

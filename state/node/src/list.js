@@ -13,10 +13,11 @@ import { keyOf, NO_EPOCH } from "./owner.js";
  */
 export function* list(page, shape, initial) {
   for (const { identity, column } of page) {
-    // A job that a step would add does not exist before the key's next load.
+    // List the stored header, and not the migrated one. A job that a missing step of migrate would schedule does not
+    // exist until the key's next load.
     const { text, storedHeader } = shape.read({ identity, epoch: NO_EPOCH }, column);
     const pending = storedHeader.entries.map((entry) => entry.fields()).filter(({ sent }) => !sent);
-    // A deleted key may still have receipts or a floor.
+    // Skip a deleted key, whose row may remain for its receipts or its floor, unless it has pending jobs or messages.
     if (text !== null || pending.length > 0) yield { key: keyOf(identity), value: JSON.parse(text ?? initial), jobs: pending.map(listedJobOf) };
   }
 }

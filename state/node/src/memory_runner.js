@@ -1,4 +1,5 @@
-// Stands in for the agent's runner in unit tests. It has no timer and no backoff: the test decides when time passes.
+// Runs the due jobs and messages in a unit test, which has no agent to do that. Unlike the agent's runner, it has no
+// timers and no backoff, so the test decides when time passes.
 
 /** @import { Fields } from "./header.js" */
 /** @import { Jobs } from "./jobs.js" */
@@ -13,7 +14,10 @@ import { describe } from "./link.js";
 import { TEST_EPOCH } from "./memory.js";
 import { kindOf } from "./owner.js";
 
-/** Work that always causes more would block the event loop, and so even the test's timeout. */
+/**
+ * Limits a run. Jobs that always schedule further jobs would otherwise block the event loop, and with it even the
+ * test's timeout.
+ */
 const ROUNDS_MAX = 10_000;
 
 /**
@@ -34,9 +38,10 @@ export class MemoryRunner {
     this.#store = store;
   }
 
-  /** Returns once nothing is due or running. It then throws the first error. */
+  /** Runs until nothing is due or running. If anything has failed, it then throws the first error. */
   async run() {
-    // A running job may wait for the work that its own update has caused.
+    // Look for new work after each write, and not only when a job ends. A running job may be waiting for work that its
+    // own update has caused.
     const onWrite = () => this.#wake();
     this.#store.onWrite.add(onWrite);
     try {
@@ -49,14 +54,14 @@ export class MemoryRunner {
     for (const error of this.#failures.values()) throw error;
   }
 
-  /** Starts what is due, and waits for a change. It returns false if none can come. */
+  /** Starts the work that is due, and waits until any work ends or writes. It returns false if nothing is running. */
   async #runRound() {
     let hasChanged = false;
     const changed = new Promise((resolve) => {
       this.#wake = () => resolve((hasChanged = true));
     });
     const stored = await this.#findWork();
-    if (hasChanged) return true; // what it has found may be finished
+    if (hasChanged) return true; // the search has overlapped a change, so its result may be stale
 
     this.#abortCanceled(new Set(stored.map(({ entry }) => entry.t)));
     for (const work of stored) {
@@ -92,7 +97,7 @@ export class MemoryRunner {
   /** @param {Work} work */
   #isDue(work) {
     const { state, entry } = work;
-    const isKnown = entry.to !== undefined || state.jobs.has(entry.name); // otherwise it waits for another release
+    const isKnown = entry.to !== undefined || state.jobs.has(entry.name); // as with the agent, an unknown job waits
     return isKnown && entry.at <= Date.now() && !this.#running.has(nameOf(work)) && !this.#failures.has(entry.t);
   }
 
@@ -120,11 +125,12 @@ export class MemoryRunner {
   async #fail({ state, owner }, { t, tries = 0 }, error) {
     this.#failures.set(t, error instanceof HandlerError ? error.cause : error);
     const [text] = describe(error).split("\n");
-    await state.jobs.amend(owner, [{ t, tries: tries + 1, error: text }]).catch(() => {}); // the first error says more
+    await state.jobs.amend(owner, [{ t, tries: tries + 1, error: text }]).catch(() => {}); // the test should see the first error
   }
 
   /**
-   * No copy of a message can be in flight here, so the receipts go at once.
+   * Delivers the messages of a lane. In a unit test, no copy of a message can still be in flight, so the receiver
+   * forgets the receipts immediately.
    *
    * @param {Work} work
    * @param {string} to
@@ -153,7 +159,8 @@ function nameOf({ owner, entry }) {
 }
 
 /**
- * Each job has a lane of its own. The messages for one receiver share one, in their order.
+ * Groups a key's entries into lanes, which run concurrently. Each job has a lane of its own. All messages for one
+ * receiver share a lane, which keeps them in order.
  *
  * @param {Fields[]} entries of one key
  */

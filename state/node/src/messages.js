@@ -1,4 +1,5 @@
-// The receiver's side of messages. Each one's change is stored together with its receipt, so a copy changes nothing.
+// The receiver's side of messages. A sender repeats a delivery until it is acknowledged. So the receiver stores each
+// message's change together with the message's token, as a receipt, and skips a message for which it has a receipt.
 
 /** @import { MessageHandler } from "../index.js" */
 /** @import { Row } from "./change.js" */
@@ -8,19 +9,25 @@
 import { HandlerError, notStored, StateError } from "./error.js";
 import { keyOf, kindOf } from "./owner.js";
 
-/** As in Go's package jobs. Further messages wait in their senders' rows. */
+/**
+ * The same limit as in Go's package jobs. While a key has this many receipts, further messages wait in their senders'
+ * rows.
+ */
 const RECEIPTS_MAX = 20_000;
 
 /**
  * @typedef {{ from: string, isForget?: boolean, messages: Fields[] }} Delivery in the sender's order
  *
  * @typedef {object} Outcome
- * @property {number} applied counts the messages from the first on that are stored
- * @property {number} [floor] if that has refused the next one
- * @property {Error} [error] if the next one has failed otherwise
+ * @property {number} applied how many messages are stored, counted from the first
+ * @property {number} [floor] the receiver's floor, if the next message was not above it
+ * @property {Error} [error] the error, if the next message has failed in another way
  */
 
-/** A message may be a copy of one whose receipt is forgotten. If it is not, its sender gives it a higher stamp. */
+/**
+ * Is thrown for a message whose stamp is not above the receiver's floor. It may be a late copy of a message whose
+ * receipt is already forgotten. If it is no copy, its sender retries it with a higher stamp.
+ */
 class BelowFloor extends Error {
   /** @param {number} floor */
   constructor(floor) {
@@ -43,7 +50,7 @@ export class Messages {
   }
 
   /**
-   * Stores the messages in order, up to the first that is refused or fails.
+   * Applies and stores the messages of a delivery in their order, up to the first that is rejected or fails.
    *
    * @param {Owner} owner
    * @param {Delivery} delivery
@@ -51,7 +58,8 @@ export class Messages {
    */
   async receive(owner, { from, isForget, messages }) {
     if (isForget) return this.#forget(owner, messages);
-    // Each is a call of its own, and so fails alone. They still share a write.
+    // Each message is a separate call, so that one that fails does not undo the earlier ones. The calls still share a
+    // write.
     const results = await Promise.allSettled(messages.map(async (message, i) => {
       await this.#parts.store(owner, (row) => this.#apply(owner, from, message, messages[i - 1], row));
     }));
@@ -59,7 +67,7 @@ export class Messages {
     if (applied < 0) return { applied: messages.length };
     const { reason } = /** @type {PromiseRejectedResult} */ (results[applied]);
     if (reason instanceof BelowFloor) return { applied, floor: reason.floor };
-    // Any other error comes from the application, as from its option deadline.
+    // An error of any other class comes from the application's code, for example from its option deadline.
     const isClassified = reason instanceof StateError || reason instanceof HandlerError;
     return { applied, error: isClassified ? reason : new HandlerError(reason) };
   }
@@ -68,14 +76,14 @@ export class Messages {
    * @param {Owner} owner
    * @param {string} from
    * @param {Fields} message
-   * @param {Fields | undefined} previous in its delivery
+   * @param {Fields | undefined} previous the message before it in the delivery
    * @param {Row} row
    * @returns {Row}
    */
   #apply(owner, from, { t: token, name, args, stamp = 0 }, previous, row) {
     const { header } = row;
     if (previous && !header.hasReceipt(previous.t)) throw notStored("an earlier message of this sender has failed");
-    if (header.hasReceipt(token)) return row; // an earlier ack was lost
+    if (header.hasReceipt(token)) return row; // a repeat, because an earlier ack was lost
     if (stamp <= header.floor) throw new BelowFloor(header.floor);
     if (header.receipts.length >= RECEIPTS_MAX) throw notStored(`${owner.identity} already has ${RECEIPTS_MAX} receipts`);
 
@@ -88,7 +96,7 @@ export class Messages {
 
   /**
    * @param {Owner} owner
-   * @param {Fields[]} messages whose sender has stored that they are sent
+   * @param {Fields[]} messages their sender has stored that they have arrived
    * @returns {Promise<Outcome>}
    */
   async #forget(owner, messages) {

@@ -1,4 +1,4 @@
-// Builds the parts of a State, and connects them to the table and the agent.
+// Builds the objects that a State consists of, and connects them to each other, the table and the agent.
 
 /** @import { Parts as JobParts } from "./jobs.js" */
 /** @import { parseOptions } from "./options.js" */

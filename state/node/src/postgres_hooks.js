@@ -1,7 +1,8 @@
-// Finds out whether code of the application runs when a statement takes or uses a connection of pg.
+// Finds out whether the application has hooked into the way in which pg takes a connection, or runs a query on it.
 //
-// Only such code can choose a schema, a role or a database from the request. This file does not import pg,
-// so it recognizes each of its classes by a method that only that class has.
+// Such a hook can choose a schema, a role or a database by the current request, and statements of different requests
+// must then not be grouped. This file does not import pg, so it recognizes each class of pg by a method that only that
+// class has.
 
 /** @import { EventEmitter } from "node:events" */
 import { types } from "node:util";
@@ -17,7 +18,8 @@ export function isPlainClient(client) {
 }
 
 /**
- * Reports whether an object has a method from the class that defines the marker. A wrapper, an assignment or a subclass overrides it.
+ * Reports whether an object gets a method from the same class that defines the method `marker`. That is not so if a
+ * wrapper, an assignment or a subclass has overridden the method.
  *
  * @param {object | null} object
  * @param {string} method

@@ -1,4 +1,5 @@
-// Tells the agent which jobs and messages a key has stored. The agent starts them from its mirror of the header.
+// Reports a key's stored jobs and messages to the agent. The agent cannot read the database, so it keeps a mirror of
+// each key's header, and starts the entries in that mirror when they are due.
 
 /** @import { Agent } from "./agent.js" */
 /** @import { Entry, Header } from "./header.js" */
@@ -6,7 +7,7 @@
 
 export class Reports {
   #agent;
-  /** @type {Set<string>} the identities whose mirror may have entries */
+  /** @type {Set<string>} the identities for which the agent's mirror may contain entries */
   #mirrored = new Set();
   /** @type {Set<string>} the tokens of the jobs whose own result is being stored */
   finishing = new Set();
@@ -18,7 +19,8 @@ export class Reports {
   }
 
   /**
-   * A write that has failed may have changed any entry. Most keys have none, and their loads need no report.
+   * Reports all entries of a loaded row. The load may follow a failed write, which may have added or removed entries
+   * nevertheless. Most keys have no entries in the row or in the mirror, and their loads need no report.
    *
    * @param {Owner} owner
    * @param {Header} header
@@ -43,7 +45,8 @@ export class Reports {
   afterWrite(owner, before, after) {
     if (before.entries === after.entries) return;
     const { put, removed } = difference(before.entries, after.entries);
-    // The reply to "run" removes a finished job. A report would abort it just before.
+    // Do not report a job that its own result has removed. The agent would take that for a cancellation, and abort the
+    // attempt just before its reply. It learns of the removal from that reply instead.
     const canceled = removed.filter((token) => !this.finishing.has(token));
     const isEmpty = put.length === 0 && canceled.length === 0;
     this.#send(owner, after, isEmpty ? undefined : { put: put.map(forRunner), removed: canceled });
@@ -62,7 +65,8 @@ export class Reports {
 }
 
 /**
- * One pass is enough, because the entries keep their order, and new ones come last.
+ * Returns the entries that are new or amended, and the tokens of those that are gone. One pass is enough, because
+ * entries keep their order, and new ones are appended.
  *
  * @param {readonly Entry[]} before
  * @param {readonly Entry[]} after
@@ -84,7 +88,8 @@ function difference(before, after) {
 }
 
 /**
- * The runner delivers a message, but only starts a job.
+ * Returns the fields that the agent's runner needs. It only starts a job, and so needs no args, but it must deliver a
+ * message.
  *
  * @param {Entry} entry
  */

@@ -1,11 +1,13 @@
-// Brings a stored value into the shape of this release, and keeps older releases from a newer shape.
+// Migrates a stored value to the shape that this release of the application expects.
 //
-// A row starts with the number of the steps of migrate that have run, as with Schema in Go's sqlstate:
+// A stored value starts with its schema number, which counts the steps of migrate that it has had, as with Schema in
+// Go's sqlstate:
 //
 //   v2:{"items":[]}
 //
-// The prefix makes the row invalid JSON. So even the versions that know no steps refuse it.
-// The line of header.js comes before it.
+// An older release that has fewer steps rejects such a row, instead of misreading and overwriting it. The prefix also
+// makes the row invalid JSON, so even a version of the library that knows no steps rejects it. If the row has a header
+// (see header.js), that comes before the prefix.
 
 /** @import { Change, ChangeWithKey, Options } from "../index.js" */
 /** @import { Row, Text } from "./change.js" */
@@ -20,7 +22,7 @@ const PREFIX = /^v(\d+):/;
 export class Shape {
   /** @type {readonly ChangeWithKey<any>[]} */
   #steps;
-  /** @type {Change<any> | undefined} a migrate that is no list */
+  /** @type {Change<any> | undefined} the option migrate, if it is a single function */
   #addFields;
   #changes;
 
@@ -60,7 +62,7 @@ export class Shape {
    */
   read(owner, column) {
     const { identity } = owner;
-    // This release would run none of them, and its reply to their alarm would end that.
+    // A State without these options would never run the row's jobs, and its reply to their alarm would end that alarm.
     if (hasHeader(column) && !this.hasJobs) {
       throw notStored(`${identity} has jobs or messages, and this release has neither option: pass jobs: {} to State.open, which keeps them`);
     }
@@ -80,7 +82,8 @@ export class Shape {
       : this.#runSteps(owner, schema, { text: stored, header: storedHeader });
     const isMigrated = schema < this.schema || text !== stored;
     if (text === null) return { text, header, storedHeader, isMigrated };
-    // The defaults come last. A step expects the old shape, and would convert a new default again.
+    // Add the missing fields of the initial value only after the steps. A step expects the old shape, and would convert
+    // a field that already has the new one.
     const after = text === stored ? before : JSON.parse(text);
     return { text: this.#withDefaults(after, text), header, storedHeader, isMigrated };
   }
@@ -99,7 +102,8 @@ export class Shape {
   }
 
   /**
-   * Appends the missing fields to a value's text. Encoding the value again would round the large numbers of Go or Python.
+   * Adds the fields of the initial value that a value lacks. It appends them to the text, because encoding the value
+   * again would round large numbers that Go or Python has stored.
    *
    * @param {object} value
    * @param {string} text
@@ -114,7 +118,7 @@ export class Shape {
 }
 
 /**
- * Returns the number of the steps that a row has had, and its JSON.
+ * Splits a stored value into its schema number and its JSON.
  *
  * @param {string} column
  */
@@ -124,7 +128,8 @@ export function splitSchema(column) {
 }
 
 /**
- * Go can also store a scalar. No change may overwrite that.
+ * Returns the stored object or array, and throws for anything else. A Go service can also store a number or a string,
+ * which this library must not overwrite.
  *
  * @param {string} identity
  * @param {string} text
@@ -140,7 +145,8 @@ function parseStored(identity, text) {
 }
 
 /**
- * Applies a migrate that is no list. That runs at each load, and stops no older release. Both are safe only if it adds fields.
+ * Applies a migrate that is a single function. Such a function has no schema number, so it runs at each load, and an
+ * older release still accepts its result. Both are safe only if the function does nothing but add fields.
  *
  * @param {Change<any>} migrate
  * @param {object} before
@@ -148,7 +154,8 @@ function parseStored(identity, text) {
  */
 function addOnly(migrate, before, stored) {
   const { text, value } = apply(migrate, stored);
-  // Another language or a column of jsonb writes the same value as another text.
+  // A different text does not prove a change: another language, or a column of the type jsonb, prints the same value in
+  // another way.
   return text !== stored && hasAdditions(before, value, "") ? text : stored;
 }
 

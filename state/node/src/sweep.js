@@ -1,4 +1,6 @@
-// Finds the rows that a load would change or give an alarm, and has their owners load them.
+// Implements State.sweep, which migrates rows and restores alarms without waiting for requests. It reads the whole
+// table, and finds the rows that need a migration or an alarm. Only a key's owner may write its row or set its alarm,
+// so the sweep asks the agent to have each such key loaded there.
 
 /** @import { Alarm } from "./alarm.js" */
 /** @import { Shape } from "./shape.js" */
@@ -7,7 +9,7 @@ import { notStored } from "./error.js";
 import { keyOf, NO_EPOCH } from "./owner.js";
 
 /**
- * Returns how many keys were loaded. A key that fails keeps no other from its load.
+ * Returns how many keys were loaded. If a key fails, the sweep continues, and throws only at its end.
  *
  * @param {AsyncIterable<{ identity: string, column: string }[]>} pages
  * @param {{ shape: Shape, alarm: Alarm | undefined }} release
@@ -39,6 +41,6 @@ function needsLoad({ identity, column }, { shape, alarm }) {
     if (header.entries.length > 0) return true;
     return isMigrated || (alarm !== undefined && alarm.deadlineOf(text) !== NEVER);
   } catch {
-    return true; // its owner reports the error
+    return true; // the load will fail too, and so report the row
   }
 }

@@ -1,11 +1,12 @@
-// Yields a key's value after each change. Results of jobs and messages pass no route, so only this shows them.
+// Implements State.watch, which yields a key's value after each change. Jobs and messages change a value without
+// passing through any route of the service, so this is the only way to follow their results.
 
 /** @import { Agent } from "./agent.js" */
 /** @import { Row } from "./change.js" */
 /** @import { Owner } from "./owner.js" */
 import { notStored } from "./error.js";
 
-/** A Watcher waits for news without a timer, and so works under a fake clock. */
+/** A Watcher is one call of watch. It waits without a timer, so that it also works under a test's fake clock. */
 class Watcher {
   /** @type {Error | undefined} set once its key has stopped */
   failure;
@@ -22,7 +23,10 @@ class Watcher {
     this.#resume();
   };
 
-  /** Returns at once if there has been news since the last call. So a slow caller skips values, and none piles up. */
+  /**
+   * Waits until the value may have changed since the last call. There is no queue of values, so a slow caller skips
+   * some, and none pile up.
+   */
   async news() {
     if (!this.#hasNews) await new Promise((resolve) => (this.#resume = () => resolve(undefined)));
     this.#hasNews = false;
@@ -33,7 +37,7 @@ export class Watches {
   #agent;
   /** @type {Map<string, Set<Watcher>>} by identity */
   #watchers = new Map();
-  /** @type {Set<string>} the epochs and identities whose stop the agent will report */
+  /** @type {Set<string>} the keys, each with its epoch, whose stop the agent will report */
   #outlasted = new Set();
 
   /** @param {Agent} agent */
@@ -50,7 +54,7 @@ export class Watches {
     if (this.#watchers.size > 0) this.#watchers.get(identity)?.forEach((watcher) => watcher.wake());
   }
 
-  /** Follows the close of the State, so each read fails. */
+  /** Wakes all watchers after the State has closed. Their next read fails, which ends them. */
   wakeAll() {
     for (const identity of this.#watchers.keys()) this.wake(identity);
   }
@@ -87,7 +91,8 @@ export class Watches {
   }
 
   /**
-   * A request that kept watching would hold up the key's move. All watchers of an activation share one call.
+   * Makes the watchers of a key fail when the key begins to stop. A key moves only after its last request, so a request
+   * that kept watching would delay the move. All watchers of a key and epoch share one call to the agent.
    *
    * @param {Owner} owner
    */
