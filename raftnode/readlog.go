@@ -48,7 +48,7 @@ func ReadLog(dataDir string, f func(LogEntry) error) error {
 // with a hint.
 func offlineReadError(dataDir string, err error) error {
 	err = fmt.Errorf("%w: %w", ErrDataDir, err)
-	var corrupt *storage.CorruptError
+	_, isCorrupt := errors.AsType[*storage.CorruptError](err)
 	switch {
 	case errors.Is(err, storage.ErrInUse):
 		return refused(err, "stop the server, or read a copy of %s", dataDir)
@@ -57,7 +57,7 @@ func offlineReadError(dataDir string, err error) error {
 	// a recovered disk may be mounted read-only
 	case errors.Is(err, os.ErrPermission), errors.Is(err, syscall.EROFS):
 		return refused(err, "read a copy of %s that you can write to: reading locks the directory", dataDir)
-	case errors.As(err, &corrupt):
+	case isCorrupt:
 		return refused(err, "use the --data-dir of another server; "+
 			"if none is left, berth snapshot restore accepts any state.bin below %s, each of which holds an older state",
 			filepath.Join(dataDir, "snapshots"))

@@ -132,9 +132,9 @@ func (d *Disk) Close() error {
 	_ = d.in.Close()
 	timer := time.AfterFunc(closeTimeout, func() { _ = d.command.Process.Kill() })
 	defer timer.Stop()
-	var ended *exec.ExitError
-	if err := d.command.Wait(); err != nil && !errors.As(err, &ended) {
-		return err
+	err := d.command.Wait()
+	if _, hasExited := errors.AsType[*exec.ExitError](err); hasExited {
+		return nil
 	}
-	return nil
+	return err
 }

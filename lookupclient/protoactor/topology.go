@@ -186,9 +186,9 @@ func (t *topology) decodeKinds(encoded []string) []string {
 // newMember keeps the brackets of an IPv6 host, because Member.Address does not add them.
 func newMember(id, address string, kinds []string) *cluster.Member {
 	m := &cluster.Member{Id: id, Host: address, Kinds: kinds}
-	if i := strings.LastIndexByte(address, ':'); i >= 0 {
-		port, _ := strconv.ParseUint(address[i+1:], 10, 16) // berth rejects an invalid port
-		m.Host, m.Port = address[:i], int32(port)
+	if host, portText, hasPort := strings.CutLast(address, ":"); hasPort {
+		port, _ := strconv.ParseUint(portText, 10, 16) // berth rejects an invalid port
+		m.Host, m.Port = host, int32(port)
 	}
 	return m
 }

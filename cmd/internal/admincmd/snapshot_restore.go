@@ -102,11 +102,11 @@ func (r *restoreCmd) run(args []string) error {
 		r.skipTakenGenerations(dir)
 	}
 	restored, err := r.restore(int64(info.Size))
-	var refused *raftnode.RefusedError
+	refused, isRefused := errors.AsType[*raftnode.RefusedError](err)
 	switch {
-	case errors.As(err, &refused) && errors.Is(err, raftnode.ErrNotEmpty):
+	case isRefused && errors.Is(err, raftnode.ErrNotEmpty):
 		return &cli.ExitError{Status: cli.ExitUsage, Err: refused.Err, Hint: refused.Next}
-	case errors.As(err, &refused) && errors.Is(err, raftnode.ErrNotRestorable):
+	case isRefused && errors.Is(err, raftnode.ErrNotRestorable):
 		return &cli.ExitError{Status: cli.ExitCheckFailed, Err: fmt.Errorf("%s: %w", info.File, refused.Err), Hint: refused.Next}
 	case err != nil:
 		return err

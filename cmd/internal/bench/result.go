@@ -52,11 +52,11 @@ type ErrorCount struct {
 
 // reasonOf classifies an error, including those that the client library raises locally.
 func reasonOf(err error) apiv1.Reason {
-	var call *lookupclient.Error
+	call, isCall := errors.AsType[*lookupclient.Error](err)
 	switch {
 	case errors.Is(err, lookupclient.ErrOutcomeUnknown):
 		return apiv1.ReasonOutcomeUnknown
-	case errors.As(err, &call):
+	case isCall:
 		return call.Reason
 	case errors.Is(err, lookupclient.ErrLeaseLost):
 		return apiv1.ReasonLockLost

@@ -102,29 +102,29 @@ func Usagef(format string, args ...any) error {
 
 // Report prints err on standard error and returns its exit status.
 func (a *App) Report(ctx context.Context, err error) int {
-	var ran *runError
-	var status *ExitError
-	var call *lookupclient.Error
-	var refused *raftnode.RefusedError
-	var end *shutdownError
+	_, hasRun := errors.AsType[*runError](err)
+	status, hasStatus := errors.AsType[*ExitError](err)
+	call, isCall := errors.AsType[*lookupclient.Error](err)
+	refused, isRefused := errors.AsType[*raftnode.RefusedError](err)
+	_, isShutdown := errors.AsType[*shutdownError](err)
 	switch {
 	case err == nil:
 		return 0
-	case ctx.Err() != nil && !errors.As(err, &refused) && !errors.As(err, &end):
+	case ctx.Err() != nil && !isRefused && !isShutdown:
 		a.printError("", "interrupted", nil, "")
 		return ExitInterrupted
-	case errors.As(err, &status):
+	case hasStatus:
 		if status.Err != nil {
 			a.printError("", status.Err.Error(), nil, status.Hint)
 		}
 		return status.Status
-	case errors.As(err, &call):
+	case isCall:
 		a.printRetryableError(call.Reason, call.Message, call.Metadata, call.RetryAfter, hintFor(call))
 		return ExitStatus(call.Reason)
-	case errors.As(err, &refused):
+	case isRefused:
 		a.printError("", refused.Err.Error(), nil, refused.Next)
 		return ExitOther
-	case !errors.As(err, &ran):
+	case !hasRun:
 		a.printError(apiv1.ReasonInvalidArgument, err.Error(), nil, "run berth help, or add --help to the command")
 		return ExitUsage
 	}

@@ -84,11 +84,11 @@ func readLines(ctx context.Context, r io.Reader, literal bool, lines chan<- inpu
 	warn := func(text string) { send(ctx, lines, inputLine{note: text}) }
 	for id, err := range idlist.Read(r, idlist.Options{Literal: literal, Warn: warn}) {
 		l := inputLine{id: id, err: err}
-		var bad *idlist.LineError
+		_, isBadLine := errors.AsType[*idlist.LineError](err)
 		switch {
 		case errors.Is(err, idlist.ErrFormat):
 			l = inputLine{err: Usagef("standard input: %w", err), fatal: true}
-		case err != nil && !errors.As(err, &bad):
+		case err != nil && !isBadLine:
 			l = inputLine{err: fmt.Errorf("standard input: %w", err), fatal: true}
 		}
 		if !send(ctx, lines, l) {

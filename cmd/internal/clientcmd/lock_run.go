@@ -148,9 +148,9 @@ func (r *lockRunCmd) runLocked(ctx context.Context, c *lookupclient.Client, mode
 	held := time.Now()
 	runErr := r.runCommand(ctx, lock)
 	lost, took := lock.Check(), time.Since(held).Round(100*time.Millisecond)
-	var survivors *lockjob.SurvivorsError
+	survivors, hasSurvivors := errors.AsType[*lockjob.SurvivorsError](runErr)
 	switch {
-	case errors.As(runErr, &survivors):
+	case hasSurvivors:
 		r.Logf("note: %v; the lock is left to expire", survivors)
 	case lost != nil:
 		r.closeSession(ctx, s, min(r.Timeout, lostCloseTimeout))
@@ -254,11 +254,11 @@ func (r *lockRunCmd) runCommand(ctx context.Context, lock *lookupclient.Lock) er
 		OnNewCommand: r.noteNewCommand, OnBackgroundSteps: r.noteBackgroundSteps, Logf: r.Logf,
 	}
 	status, err := c.Run(ctx, cmd)
-	var survivors *lockjob.SurvivorsError
+	_, hasSurvivors := errors.AsType[*lockjob.SurvivorsError](err)
 	switch {
 	case err == nil && status != 0:
 		return cli.DuringShutdown(&cli.ExitError{Status: status}) // also after a stop signal
-	case err == nil || errors.As(err, &survivors):
+	case err == nil || hasSurvivors:
 		return err
 	case errors.Is(err, context.Canceled):
 		return &cli.ExitError{Status: cli.ExitInterrupted, Err: errors.New("interrupted")}

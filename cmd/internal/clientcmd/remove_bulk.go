@@ -93,9 +93,9 @@ func stopsRemovals(err error) bool {
 // removalError describes a failed removal as an item of a batch response.
 func removalError(id placement.Identity, err error) *apiv1.Error {
 	e := &apiv1.Error{Message: err.Error(), Metadata: map[string]string{"kind": id.Kind, "key": id.Key}}
-	var call *lookupclient.Error
+	call, isCall := errors.AsType[*lookupclient.Error](err)
 	switch {
-	case errors.As(err, &call):
+	case isCall:
 		e.Reason, e.Message = string(call.Reason), call.Message
 	case errors.Is(err, context.DeadlineExceeded): // --wait has expired.
 		e.Reason = string(apiv1.ReasonUnsettled)

@@ -96,19 +96,19 @@ func (f *failover) send(r *http.Request) (*http.Response, error) {
 
 // describeFailure returns what a server has done, in words that can follow its address.
 func describeFailure(err error) string {
-	var lookup *net.DNSError
-	var network net.Error
-	var system syscall.Errno
+	_, isLookup := errors.AsType[*net.DNSError](err)
+	network, isNetwork := errors.AsType[net.Error](err)
+	_, isSystem := errors.AsType[syscall.Errno](err)
 	switch {
-	case errors.As(err, &lookup):
+	case isLookup:
 		return "has a name that cannot be resolved"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "refuses the connection"
-	case errors.As(err, &network) && network.Timeout():
+	case isNetwork && network.Timeout():
 		return "does not respond"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		return "has closed the connection"
-	case errors.As(err, &system):
+	case isSystem:
 		return "cannot be reached from this machine"
 	}
 	// Mostly a certificate is wrong, and only the error's text says how.

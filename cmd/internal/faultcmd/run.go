@@ -282,14 +282,14 @@ func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 		r.Report = report.Dir.Report()
 	}
 	r.Seconds = time.Since(begin).Seconds()
-	var missing *runner.UnavailableError
-	var space *runner.SpaceError
+	missing, isUnavailable := errors.AsType[*runner.UnavailableError](err)
+	space, lacksSpace := errors.AsType[*runner.SpaceError](err)
 	switch {
 	case ctx.Err() != nil && judged == nil:
 		r.Verdict, r.Why = verdictInterrupted, "interrupted"
-	case errors.As(err, &missing):
+	case isUnavailable:
 		r.Verdict, r.Why = verdictUnavailable, f.explainUnavailable(c, missing.Err)
-	case errors.As(err, &space):
+	case lacksSpace:
 		r.Verdict, r.Why = verdictNoSpace, space.Error()
 	case judged != nil && judged.TooSlow:
 		r.Verdict, r.Why = verdictTooSlow, runner.Verdict(judged)

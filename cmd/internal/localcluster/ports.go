@@ -120,14 +120,14 @@ func (c *Config) choosePorts(s *State) error {
 	for base := range portStepsMax {
 		base = c.Port + portStep*base
 		err := s.assignPorts(base)
-		var taken *PortsTakenError
+		_, isTaken := errors.AsType[*PortsTakenError](err)
 		switch {
 		case err == nil && first == nil:
 			return nil
 		case err == nil:
 			c.note("note: %v; using ports from %d instead (set --port to make this an error)", first, base)
 			return nil
-		case !errors.As(err, &taken):
+		case !isTaken:
 			return err
 		case first == nil:
 			first = err

@@ -87,7 +87,8 @@ const flagForkNoExec = 0x40
 // It returns nil if the process has exited or is hidden.
 func readStat(pid int) []string {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
+	_, afterName, _ := strings.CutLast(string(b), ")")
+	fields := strings.Fields(afterName)
 	if err != nil || len(fields) <= statCaught {
 		return nil
 	}
@@ -137,7 +138,7 @@ func (p Process) signalSuspended(sig syscall.Signal) {
 // lastPID returns the pid that the system has assigned most recently, or 0 if that is unknown.
 func lastPID() int {
 	b, _ := os.ReadFile("/proc/loadavg")
-	lastField := b[bytes.LastIndexByte(b, ' ')+1:]
+	_, lastField, _ := bytes.CutLast(b, []byte(" "))
 	pid, _ := strconv.Atoi(string(bytes.TrimSpace(lastField)))
 	return pid
 }

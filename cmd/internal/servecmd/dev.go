@@ -127,9 +127,9 @@ func (d *devCmd) dirFlag() string {
 
 // startError adds an exit status and a hint to an error of [localcluster.Start].
 func (d *devCmd) startError(err error) error {
-	var taken *localcluster.PortsTakenError
+	_, isTaken := errors.AsType[*localcluster.PortsTakenError](err)
 	switch {
-	case errors.As(err, &taken):
+	case isTaken:
 		return &cli.ExitError{Status: cli.ExitOther, Err: err, Hint: "choose another --port, or omit it to use free ports"}
 	case errors.Is(err, localcluster.ErrRunning):
 		return &cli.ExitError{Status: cli.ExitOther, Err: err, Hint: "berth dev status shows it, berth dev stop stops it"}

@@ -26,11 +26,11 @@ func runTest(ctx context.Context, m *mutants.Mutant, binary string) (f detection
 	c := exec.CommandContext(ctx, binary, "-test.run", "^"+m.Test+"$")
 	c.Dir, c.Env = filepath.FromSlash(m.Package), append(c.Environ(), longtest.Env)
 	out, err := procs.CombinedOutput(c)
-	var exit *exec.ExitError
+	_, hasExited := errors.AsType[*exec.ExitError](err)
 	switch {
 	case ctx.Err() != nil:
 		return f, fmt.Errorf("%s of %s did not finish within %v", m.Test, m.Package, testTimeout)
-	case err != nil && !errors.As(err, &exit):
+	case err != nil && !hasExited:
 		return f, err
 	case strings.Contains(string(out), "no tests to run"):
 		return f, fmt.Errorf("package %s has no test %s", m.Package, m.Test)

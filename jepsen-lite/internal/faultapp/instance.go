@@ -40,7 +40,8 @@ func anyInstance(string) bool                { return true }
 
 // hasAddress reports whether a member's address belongs to the instance. A service may choose any name.
 func (in *instance) hasAddress(address string) bool {
-	port, _ := strconv.Atoi(address[strings.LastIndex(address, ":")+1:])
+	_, portText, _ := strings.CutLast(address, ":")
+	port, _ := strconv.Atoi(portText)
 	return port >= in.port && port < in.port+portsEach
 }
 

@@ -138,8 +138,8 @@ var exhaustionErrors = []string{syscall.ENOSPC.Error(), syscall.EDQUOT.Error(), 
 // error of a binary from [Build]. It returns what the machine lacked, or nil if the seed passed or
 // failed on its own.
 func MachineError(out string, err error) error {
-	var exit *exec.ExitError
-	if err == nil || !errors.As(err, &exit) {
+	exit, hasExited := errors.AsType[*exec.ExitError](err)
+	if !hasExited {
 		return err // nil, or the process did not start
 	}
 	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {

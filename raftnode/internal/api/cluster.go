@@ -268,9 +268,9 @@ func (s *clusterService) TransferLeadership(
 
 // transferError returns the API error for a failed leadership transfer.
 func transferError(leader string, err error) error {
-	var unknown *raftgroup.UnknownError
+	_, isUnknown := errors.AsType[*raftgroup.UnknownError](err)
 	switch {
-	case errors.As(err, &unknown), errors.Is(err, raftgroup.ErrNotLeader),
+	case isUnknown, errors.Is(err, raftgroup.ErrNotLeader),
 		errors.Is(err, raftgroup.ErrQueueFull), errors.Is(err, raftgroup.ErrClosed),
 		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return apimsg.OutcomeError(err)

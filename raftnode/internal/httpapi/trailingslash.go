@@ -21,12 +21,12 @@ type sendFunc func(context.Context) (proto.Message, error)
 // name ends in a slash. The gateway's patterns cannot match such a path, because its last segment
 // is only a verb. serveTrailingSlash reports whether it handled the request.
 func (j *jsonAPI) serveTrailingSlash(w http.ResponseWriter, r *http.Request) bool {
-	at := strings.LastIndex(r.URL.Path, "/:")
-	if at < 0 || r.Method != http.MethodPost {
+	beforeSlash, verb, hasVerb := strings.CutLast(r.URL.Path, "/:")
+	if !hasVerb || r.Method != http.MethodPost {
 		return false
 	}
 	// For example, /v1/locks/jobs/:acquire has the path /v1/locks/jobs/ and the verb acquire.
-	path, verb := r.URL.Path[:at+1], r.URL.Path[at+2:]
+	path := beforeSlash + "/"
 	req, send := j.verbCall(path, verb)
 	if req == nil {
 		return false

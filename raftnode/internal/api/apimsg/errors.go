@@ -22,9 +22,9 @@ import (
 // OutcomeError converts the error of a proposal to an API error. It returns OUTCOME_UNKNOWN if and
 // only if the proposal may have been applied.
 func OutcomeError(err error) error {
-	var unknown *raftgroup.UnknownError
+	unknown, isUnknown := errors.AsType[*raftgroup.UnknownError](err)
 	switch {
-	case errors.As(err, &unknown):
+	case isUnknown:
 		return Errorf(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown: the change was proposed in term %d: %v", unknown.Term, unknown.Err)
 	case errors.Is(err, raftgroup.ErrNotLeader):
 		return Errorf(apiv1.ReasonNoLeader, nil, "this server is not the leader; nothing was changed")

@@ -117,12 +117,12 @@ func (b *Bootstrapper) probe(ctx context.Context, address string) {
 	inJoin := slices.Contains(b.config.Join, name)
 	b.peers.recordProbe(address, inJoin, err)
 	if err != nil {
-		var dns *net.DNSError
+		_, isUnresolved := errors.AsType[*net.DNSError](err)
 		switch {
-		case errors.As(err, &dns) && !inJoin:
+		case isUnresolved && !inJoin:
 			b.warn(address, "cannot resolve the host that a peer advertised; "+
 				"if the peer is still running, change its --advertise", "error", err)
-		case dns != nil, errors.Is(err, port.ErrNotBerth), errors.Is(err, port.ErrSilent):
+		case isUnresolved, errors.Is(err, port.ErrNotBerth), errors.Is(err, port.ErrSilent):
 			b.warn(address, "cannot reach peer", "error", err)
 		}
 		if mtls.Failed(err) {
