@@ -1,13 +1,19 @@
 # Linters, generators and the tools that they need.
 
-.PHONY: lint lint-go lintjs jstools lintpy pytools lintsh shellcheck gen gencheck
+.PHONY: lint lint-go lint-macos lintjs jstools lintpy pytools lintsh shellcheck gen gencheck
 
 COUNTER := examples/counter
 
+# Every build tag that hides tests.
+export ALL_TAGS := system,determinism,nomsgpack
+
 lint: lint-go lintjs lintpy lintsh ## Tests: run lint-go, and lint the JavaScript, Python and shell scripts
 
-lint-go: $(CACHE)/staticcheck ## Daily: run gofmt, vet, staticcheck and go mod tidy on all modules, vet them for macOS, and build for Windows
+lint-go: $(CACHE)/staticcheck $(CACHE)/typecheck ## Daily: run gofmt, vet, staticcheck and go mod tidy on all modules, and type-check them for macOS and Windows
 	@$(SCRIPTS)/lint-go
+
+lint-macos: ## Tests: run go vet on all modules for macOS
+	@$(SCRIPTS)/lint-macos
 
 JS := .ci/js
 
@@ -44,6 +50,9 @@ shellcheck:
 
 $(CACHE)/staticcheck: .ci/tools/go.mod .ci/tools/go.sum
 	$(GO) -C .ci/tools build -o ../cache/staticcheck honnef.co/go/tools/cmd/staticcheck
+
+$(CACHE)/typecheck: .ci/tools/go.mod .ci/tools/typecheck/main.go
+	$(GO) -C .ci/tools build -o ../cache/typecheck ./typecheck
 
 gen: ## Daily: regenerate the protobuf code with the pinned tools, and the manual's reference pages
 	$(GO) -C .ci/tools run ./protogen

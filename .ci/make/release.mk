@@ -29,4 +29,4 @@ modules: ## Releases: make the nested modules that users import require the last
 	@$(SCRIPTS)/modules
 
 verify-full: ## Releases: run the checks that are too slow for CI: several hours, root, Linux
-	TEST_LONG=1 KUBELET=1 $(MAKE) --no-print-directory -j 1 --keep-going test-long test-system compat database-faults race-full test32 determinism fuzz model overlap mutants test-deploy jepsen sites soak
+	TEST_LONG=1 KUBELET=1 $(MAKE) --no-print-directory -j 1 --keep-going lint-macos test-long test-system compat database-faults race-full test32 determinism fuzz model overlap mutants test-deploy jepsen sites soak
