@@ -31,6 +31,8 @@ LONGEST := $(addprefix github.com/berth/berth/,cmd/berth lookupclient/int
 ALL = $(LONGEST) $(filter-out $(LONGEST),$(shell $(GO) list ./...))
 
 # Randomized tests take their seed from the commit, so one commit always runs the same cases. See internal/testing/testseed.
+# A new seed would make `make test` rerun every such test after each commit, so without SLOW it keeps one.
+STEADY_SEED := $(or $(TEST_SEED),1)
 ifndef TEST_SEED
 TEST_SEED := $(shell printf %d 0x$$(git rev-parse HEAD 2>/dev/null | cut -c1-12 | grep . || echo 1))
 endif
@@ -38,5 +40,8 @@ export TEST_SEED
 
 # $(call tests,FILES,CONDITION) is a pattern for the tests in FILES that meet a condition of awk.
 tests = ^($(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p' $(1) | awk '$(2)' | paste -s -d '|' -))$$
+
+# $(call packages-with,REGEXP,FILES) lists the packages in which one of the files matches.
+packages-with = $(patsubst %/,github.com/berth/berth/%,$(dir $(shell git grep --untracked -lE '$(1)' -- '$(2)')))
 
 NEED_ROOT = test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make $@ must run as root on Linux: it creates namespaces and mounts"; exit 1; }

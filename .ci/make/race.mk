@@ -12,7 +12,7 @@ RACED  = $(filter-out $(ALONE),$(ALL))
 # The short run also skips each package in which neither the code nor a test starts a goroutine, a timer's
 # function or a server. Tests in other packages still run its code under the detector.
 STARTS     := ^\s*go [a-zA-Z]|\.Go\(|AfterFunc\(|NewServer\(|(node|lookup)test\.
-CONCURRENT  = $(patsubst %/,github.com/berth/berth/%,$(dir $(shell git grep --untracked -lE '$(STARTS)' -- '*.go')))
+CONCURRENT  = $(call packages-with,$(STARTS),*.go)
 race race-build: RACED = $(filter $(CONCURRENT),$(filter-out $(ALONE),$(ALL)))
 
 # The tests that start whole clusters take most of the race run, and most races show in many of them.

@@ -5,7 +5,7 @@
 WAITING_SUITES := test-database test-faultapp test-state test-protoactor test-etcd test-examples test-node test-differential test-tools
 BUSY_SUITES    := test-load test-console test-root test-runner test-balancers test-agent-race
 
-.PHONY: test-system $(WAITING_SUITES) $(BUSY_SUITES) testdrivers drivertools agenttools statetools databases database-faults
+.PHONY: test-system $(WAITING_SUITES) $(BUSY_SUITES) testdrivers drivertools agenttools statetools ci-tools databases database-faults
 
 DRIVERS := test/database
 CART    := examples/cart
@@ -28,7 +28,8 @@ test-system: ## Tests: run the tests that need root on Linux, PostgreSQL or Redi
 	@$(call both,$(call suites,2,$(WAITING_SUITES)),$(call suites,1,$(BUSY_SUITES)))
 
 # $(call suites,N,TARGETS) runs N targets at a time, and prints the output and the time of each.
-suites = $(AGAIN) --no-print-directory --keep-going --output-sync=target -j $(1) $(addprefix timed-,$(2))
+# It leaves out those in SKIP, which .ci/run sets.
+suites = $(AGAIN) --no-print-directory --keep-going --output-sync=target -j $(1) $(addprefix timed-,$(filter-out $(SKIP),$(2)))
 
 timed-%:
 	@MAKEFLAGS=--no-print-directory $(SCRIPTS)/step $(AGAIN) $*
@@ -38,9 +39,7 @@ timed-%:
 test-root: FILES = $(filter-out ./$(RUNNER)/%,$(SYSTEM_FILES))
 test-runner: FILES = $(filter ./$(RUNNER)/%,$(SYSTEM_FILES))
 test-root test-runner: # the parts of test-system that run the root module's system tests
-	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
-	$(call strict,.) -timeout 1h $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '$(call tests,$(FILES),1)' $(sort $(dir $(FILES)))
-	@rm -rf $(FAILED)/$@
+	$(call strict,.) -timeout 1h $(ATONCE) -tags system -run '$(call tests,$(FILES),1)' $(sort $(dir $(FILES)))
 
 test-balancers: # the part of test-system that runs clusters behind HAProxy and nginx
 	$(call strict,.) -tags system ./$(BALANCE)
@@ -49,7 +48,7 @@ test-agent-race: # the part of test-system that runs the agent with the race det
 	$(call strict,.) -race -tags system -run '^TestAgent_(Routing|GracefulStop|Restart|TLS)$$' ./test/agent
 
 test-tools: # the part of test-system that tests the tools of CI and of releases
-	$(call strict,.ci/tools) ./noskips
+	$(call strict,.ci/tools) ./noskips ./typecheck
 	$(call strict,deploy/tools) -short ./...
 
 test-console: build jstools ## Tests: run the part of test-system that tests the web console and the rooms example in Chromium; needs Node.js 26 or later
@@ -102,6 +101,11 @@ agenttools: jstools pytools # what the system tests of berth agent run
 
 statetools: databases $(STATE)/node_modules/.package-lock.json
 	@$(INSTALL) state frameworks mysql
+
+# Everything that .ci/run needs besides Go. One call of the package manager is quicker than one for each suite.
+ci-tools:
+	@$(INSTALL) system helm balancers browser databases python state frameworks mysql shellcheck
+	@$(MAKE) --no-print-directory jstools $(GRAPHILE)/node_modules/.package-lock.json
 
 databases:
 	@$(INSTALL) databases

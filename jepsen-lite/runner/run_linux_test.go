@@ -57,16 +57,24 @@ func short(t *testing.T, faults ...nemesis.Fault) Config {
 	must.Succeed(t, err)
 	root := t.TempDir()
 	t.Cleanup(func() {
-		if t.Failed() { // keep the run directory
-			if err := os.CopyFS(t.ArtifactDir(), os.DirFS(root)); err != nil {
-				t.Log(err)
-			}
+		if t.Failed() {
+			keepRunDirectory(t, root)
 		}
 	})
 	return Config{
 		Scenario: Scenario{Name: "test", Servers: 3, Faults: faults}, Seed: testseed.Get(t) % 1000, Duration: 4500 * ms,
 		Root: root, Binary: binary, Command: []string{"fault"}, Note: t.Logf,
 	}
+}
+
+// keepRunDirectory copies a failed test's run directory to .ci/failed. It does not use t.ArtifactDir,
+// because that needs the flag -artifacts, with which go test caches no result.
+func keepRunDirectory(t *testing.T, dir string) {
+	kept := proctest.RepoPath(filepath.Join(".ci/failed", t.Name(), filepath.Base(dir)))
+	if err := errors.Join(os.RemoveAll(kept), os.CopyFS(kept, os.DirFS(dir))); err != nil {
+		t.Log(err)
+	}
+	t.Logf("the run directory is in %s", kept)
 }
 
 // checkPasses runs and checks c. It also fails if the history silently lacks data that a checker needs.
