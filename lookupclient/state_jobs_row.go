@@ -2,7 +2,6 @@ package lookupclient
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -17,15 +16,12 @@ import (
 // postpones or ends it, by the stored header. After a write with an unknown outcome there is no later turn,
 // and the next activation's claim stops that write.
 
-// errHeaderIgnored is the error of a Store that has not handled a row's header.
-var errHeaderIgnored = errors.New("jobs and messages need the Store of package sqlstate, " +
-	"and a wrapper of that must pass on each call with its context")
-
 // keyJobs is the part of a stateCell for a State with jobs. It implements [jobs.Row].
 type keyJobs[T any] struct {
-	cell   *stateCell[T]
-	stored atomic.Pointer[header]
-	queue  *jobs.Queue // nil until there is an entry; only the load and the writes use it
+	cell    *stateCell[T]
+	binding *jobhook.Binding // the row that has the header
+	stored  atomic.Pointer[header]
+	queue   *jobs.Queue // nil until there is an entry; only the load and the writes use it
 }
 
 // storedHeader returns nil for a State without jobs.
@@ -37,19 +33,20 @@ func (c *stateCell[T]) storedHeader() *header {
 }
 
 // loadJobs keeps the header that a claim has read, and starts its entries that are due.
-func (c *stateCell[T]) loadJobs(loaded *jobhook.Header) error {
+func (c *stateCell[T]) loadJobs(claim *jobhook.Call) error {
 	a := c.activation
-	if !loaded.IsHandled.Load() {
-		return fmt.Errorf("%w: %w", ErrInvalid, errHeaderIgnored)
+	binding, text, err := claim.Bind(c.state.table, a.Identity)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	if !c.kind.mayLoadJobs {
 		return fmt.Errorf("%w: register the jobs and messages of kind %s before the member joins", ErrInvalid, a.Identity.Kind)
 	}
-	h, err := parseHeader(loaded.JSON)
+	h, err := parseHeader(text)
 	if err != nil {
 		return fmt.Errorf("load %v: %w", a.Identity, err)
 	}
-	c.jobs = &keyJobs[T]{cell: c}
+	c.jobs = &keyJobs[T]{cell: c, binding: binding}
 	c.jobs.record(h, new(header).changeTo(h).report)
 	return nil
 }

@@ -13,5 +13,9 @@ type privateState[T any] struct{ s *State[T] }
 // For is for [private.Of].
 func (privateState[T]) For(s *State[T]) privateState[T] { return privateState[T]{s} }
 
-// SetTable lets the State list the rows of its table.
-func (p privateState[T]) SetTable(nextRow jobhook.NextRow[T]) { p.s.nextRow = nextRow }
+// SetTable records the table that package sqlstate has opened for the State. The State cannot learn that from
+// its Store, which the application may replace with a wrapper.
+func (p privateState[T]) SetTable(table *jobhook.Table, nextRow jobhook.NextRow[T]) {
+	p.s.table = table
+	p.s.nextRow = nextRow
+}

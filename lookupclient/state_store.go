@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/lookupclient/internal/roundtrip"
 	"github.com/berth/berth/placement"
 )
@@ -12,6 +13,9 @@ import (
 // Store holds the values of a [State], and reports what it has stored. Package sqlstate provides one.
 // To trace or alter its calls, embed it in your own type, and assign that to [State.Store].
 // Pass on each call's context, or one derived from it: it carries the row's jobs and messages.
+//
+// A wrapper may also keep a copy of the value in a second table, or under a second identity. The jobs and
+// messages then stay in the identity's row in the State's own table, and the copy gets only the value.
 type Store[T any] interface {
 	// Claim follows the rules of [State.Claim].
 	Claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (T, error)
@@ -36,7 +40,7 @@ func (s *State[T]) validate() error {
 	case s.Store == nil && (s.Claim == nil || s.Write == nil):
 		return errors.New("the State needs a Store, or both Claim and Write")
 	case s.hasJobs() && s.Store == nil:
-		return errHeaderIgnored
+		return jobhook.ErrUnbound
 	case s.hasJobs() && s.handlers.err != nil:
 		return s.handlers.err
 	}

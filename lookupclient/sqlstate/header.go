@@ -3,11 +3,10 @@ package sqlstate
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
 
-	"github.com/berth/berth/lookupclient/internal/jobhook"
+	"github.com/berth/berth/placement"
 )
 
 // This file adds the jobs and messages of a row to its column, as a first line:
@@ -18,8 +17,6 @@ import (
 // That prefix is no JSON, so a release that does not know it refuses the row, instead of erasing its jobs.
 
 const headerPrefix = "j"
-
-var errNoHeader = errors.New("the State has jobs, and this write would erase them: a wrapper of the Store must pass on its context")
 
 // splitHeader returns the JSON of a column's header, or "", and the column that it would be without one.
 func splitHeader(column sql.NullString) (header string, value sql.NullString) {
@@ -32,33 +29,24 @@ func splitHeader(column sql.NullString) (header string, value sql.NullString) {
 	return header, sql.NullString{String: rest, Valid: rest != ""}
 }
 
-// takeHeader passes the header of a loaded column to the State, and returns the rest.
-func (s *store[T]) takeHeader(ctx context.Context, column sql.NullString) (sql.NullString, error) {
+// takeHeader passes the header of a claimed row to the State, and returns the rest of the column.
+func (s *store[T]) takeHeader(
+	ctx context.Context, id placement.Identity, epoch placement.Epoch, column sql.NullString,
+) (sql.NullString, error) {
 	header, value := splitHeader(column)
-	carrier := jobhook.HeaderOf(ctx)
-	switch {
-	case carrier != nil:
-		s.hasJobs.Store(true)
-		carrier.JSON = header
-		carrier.IsHandled.Store(true)
-	case header != "":
+	if !s.headers.RecordClaim(ctx, id, epoch, header) {
 		return value, fmt.Errorf("%w: the row has jobs or messages: run a release that has them, or call State.EnableJobs", ErrValue)
 	}
 	return value, nil
 }
 
-// addHeader returns the column for a value and the State's header.
-func (s *store[T]) addHeader(ctx context.Context, value sql.NullString) (sql.NullString, error) {
-	carrier := jobhook.HeaderOf(ctx)
-	if carrier == nil {
-		if s.hasJobs.Load() {
-			return value, errNoHeader
-		}
-		return value, nil
+// addHeader returns the column for a value, with the header that the State has for this row.
+func (s *store[T]) addHeader(
+	ctx context.Context, id placement.Identity, epoch placement.Epoch, value sql.NullString,
+) (sql.NullString, error) {
+	header, err := s.headers.HeaderToWrite(ctx, id, epoch)
+	if err != nil || header == "" {
+		return value, err
 	}
-	carrier.IsHandled.Store(true)
-	if carrier.JSON == "" {
-		return value, nil
-	}
-	return sql.NullString{String: headerPrefix + carrier.JSON + "\n" + value.String, Valid: true}, nil
+	return sql.NullString{String: headerPrefix + header + "\n" + value.String, Valid: true}, nil
 }

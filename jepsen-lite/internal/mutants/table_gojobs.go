@@ -9,7 +9,7 @@ func goJobMutants() []Mutant {
 		row      = "lookupclient/state_jobs_row.go"
 		run      = "lookupclient/state_jobs_run.go"
 		receive  = "lookupclient/state_jobs_receive.go"
-		column   = "lookupclient/sqlstate/header.go"
+		binding  = "lookupclient/internal/jobhook/binding.go"
 		post     = "lookupclient/service/post.go"
 		recovery = "lookupclient/activation_alarm_recovery.go"
 		host     = "lookupclient/activation_statehost.go"
@@ -63,9 +63,13 @@ func goJobMutants() []Mutant {
 		mutant("failed-message-stored", "a message that has failed leaves a part of its change", rows,
 			patch{receive, "				*v, h = after, next\n			}\n", "				h = next\n			}\n			*v = after\n"}),
 		mutant("plain-state-loads-jobs", "a State without jobs loads a row with one, and erases it", rows,
-			patch{column, `case header != "":`, "case false:"}),
+			patch{binding, `return header == ""`, "return true"}),
 		mutant("wrapper-erases-jobs", "a wrapper of the Store that drops its context erases the jobs", rows,
-			patch{column, "if s.hasJobs.Load() {", "if false {"}),
+			patch{binding, "if t.hasBoundRows.Load() {", "if false {"}),
+		mutant("last-claim-has-header", "a wrapper that also claims a second table erases the jobs", "TestJobs_Wrappers",
+			patch{binding, "	bound := rows[i]\n", "	bound := rows[i]\n	bound.header = rows[len(rows)-1].header\n"}),
+		mutant("copy-gets-header", "a wrapper that also writes a second table copies the jobs", "TestJobs_Wrappers",
+			patch{binding, "return row.header, nil", "return c.bound.header, nil"}),
 		mutant("watch-ends-without-turn", "a handler continues beside another after its watch", rows,
 			patch{host, "		defer a.unpark(r)\n", ""}),
 		mutant("clients-send-messages", "a delivery needs no member's secret", rows,

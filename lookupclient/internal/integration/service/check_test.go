@@ -60,7 +60,7 @@ func TestHealthCheck_SickProcessForwards(t *testing.T) {
 	sick.MaxInFlight = 10
 	sick.Host("broken", lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error { return io.EOF }})
 	sick.Handle("/broken/{key}", "broken", nil)
-	chats := &lookupclient.State[int]{Store: unknownJobStore{}}
+	chats := &lookupclient.State[int]{Store: unknownJobStore{table: new(jobhook.Table)}}
 	chats.EnableJobs()
 	sick.Host("chat", chats.Kind(lookupclient.Kind{}))
 	sick.Handle("/chats/{key}", "chat", func(http.ResponseWriter, *http.Request, *lookupclient.Activation) {})
@@ -98,20 +98,21 @@ func TestHealthCheck_SickProcessForwards(t *testing.T) {
 }
 
 // unknownJobStore gives each key a job that has long waited for a release with its name.
-type unknownJobStore struct{ lookupclient.Store[int] }
+type unknownJobStore struct {
+	lookupclient.Store[int]
+	table *jobhook.Table
+}
 
 func (unknownJobStore) ID() string { return "" }
 
-func (unknownJobStore) Claim(ctx context.Context, _ placement.Identity, _ placement.Epoch) (int, error) {
-	header := jobhook.HeaderOf(ctx)
-	header.JSON = `{"jobs":[{"t":"1-a","name":"unknown","at":1}],"receipts":[],"floor":0}`
-	header.IsHandled.Store(true)
+func (s unknownJobStore) Claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (int, error) {
+	s.table.RecordClaim(ctx, id, epoch, `{"jobs":[{"t":"1-a","name":"unknown","at":1}],"receipts":[],"floor":0}`)
 	return 0, nil
 }
 
-func (unknownJobStore) Write(ctx context.Context, _ placement.Identity, _ placement.Epoch, v int) (int, error) {
-	jobhook.HeaderOf(ctx).IsHandled.Store(true)
-	return v, nil
+func (s unknownJobStore) Write(ctx context.Context, id placement.Identity, epoch placement.Epoch, v int) (int, error) {
+	_, err := s.table.HeaderToWrite(ctx, id, epoch)
+	return v, err
 }
 
 func (unknownJobStore) Preview(v int) (int, int, error) { return v, 1, nil }
