@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/placement"
 )
 
@@ -29,11 +30,11 @@ func (s *State[T]) Change(ctx context.Context, a *Activation, change Change[T]) 
 		var zero T
 		return zero, err
 	}
-	return s.batch(ctx, a, func(v *T, h *header) (*header, error) { return cell.applyChange(v, h, change) })
+	return s.batch(ctx, a, func(v *T, h *jobs.Header) (*jobs.Header, error) { return cell.applyChange(v, h, change) })
 }
 
 // applyChange calls change, and returns the header that it has made of h.
-func (c *stateCell[T]) applyChange(v *T, h *header, change Change[T]) (*header, error) {
+func (c *stateCell[T]) applyChange(v *T, h *jobs.Header, change Change[T]) (*jobs.Header, error) {
 	key := &Key{activation: c.activation, handlers: c.state.handlers, canSend: c.kind.canSend, header: h}
 	key.reset = func() { *v = c.state.deleted(c.activation.Identity, *v) }
 	defer key.isClosed.Store(true)

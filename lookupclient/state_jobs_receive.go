@@ -12,25 +12,22 @@ import (
 // This file is the receiver's side of messages. [jobs.Header.Receive] has the rules for receipts.
 
 func (c *stateCell[T]) receive(ctx context.Context, d jobs.Delivery) (ack jobs.Ack, err error) {
-	_, err = c.state.batch(ctx, c.activation, func(v *T, h *header) (*header, error) {
-		received := jobs.Header{Receipts: h.receipts, Floor: h.floor}
-		ack = received.Receive(d, func(message jobs.Entry) error {
+	_, err = c.state.batch(ctx, c.activation, func(v *T, h *jobs.Header) (*jobs.Header, error) {
+		h, ack = h.Receive(d, func(h *jobs.Header, message jobs.Entry) (*jobs.Header, error) {
 			after, next, err := c.jobs.applyMessage(*v, h, d, message)
 			if err == nil {
-				*v, h = after, next
+				*v = after
 			}
-			return err
+			return next, err
 		})
-		next := *h
-		next.receipts, next.floor = received.Receipts, received.Floor
-		return &next, nil
+		return h, nil
 	})
 	return ack, err
 }
 
 // applyMessage returns the value and the header after one message. It changes a copy, because the earlier
 // messages of the delivery are stored even if this one fails.
-func (j *keyJobs[T]) applyMessage(before T, h *header, d jobs.Delivery, message jobs.Entry) (v T, _ *header, _ error) {
+func (j *keyJobs[T]) applyMessage(before T, h *jobs.Header, d jobs.Delivery, message jobs.Entry) (v T, _ *jobs.Header, _ error) {
 	state := j.cell.state
 	handle, isKnown := state.handlers.messages[message.Name].(messageFunc[T])
 	if !isKnown {

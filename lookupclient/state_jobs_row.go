@@ -20,12 +20,12 @@ import (
 type keyJobs[T any] struct {
 	cell    *stateCell[T]
 	binding *jobhook.Binding // the row that has the header
-	stored  atomic.Pointer[header]
+	stored  atomic.Pointer[jobs.Header]
 	queue   *jobs.Queue // nil until there is an entry; only the load and the writes use it
 }
 
 // storedHeader returns nil for a State without jobs.
-func (c *stateCell[T]) storedHeader() *header {
+func (c *stateCell[T]) storedHeader() *jobs.Header {
 	if c.jobs == nil {
 		return nil
 	}
@@ -42,29 +42,29 @@ func (c *stateCell[T]) loadJobs(claim *jobhook.Call) error {
 	if !c.kind.mayLoadJobs {
 		return fmt.Errorf("%w: register the jobs and messages of kind %s before the member joins", ErrInvalid, a.Identity.Kind)
 	}
-	h, err := parseHeader(text)
+	h, err := jobs.ParseHeader(text)
 	if err != nil {
 		return fmt.Errorf("load %v: %w", a.Identity, err)
 	}
 	c.jobs = &keyJobs[T]{cell: c, binding: binding}
-	c.jobs.record(h, new(header).changeTo(h).report)
+	c.jobs.record(h, new(jobs.Header).ChangeTo(h).Report)
 	return nil
 }
 
 // prepareWrite sets the alarm for the next header. It returns the function to call once that is stored.
-func (j *keyJobs[T]) prepareWrite(ctx context.Context, next *header) (onStored func(), _ error) {
-	change := j.stored.Load().changeTo(next)
-	if change.alarmMs != 0 {
-		if err := j.cell.host.setAlarm(ctx, jobs.AlarmTime(change.alarmMs)); err != nil {
+func (j *keyJobs[T]) prepareWrite(ctx context.Context, next *jobs.Header) (onStored func(), _ error) {
+	change := j.stored.Load().ChangeTo(next)
+	if change.AlarmMs != 0 {
+		if err := j.cell.host.setAlarm(ctx, jobs.AlarmTime(change.AlarmMs)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrNotWritten, err)
 		}
 	}
-	return func() { j.record(next, change.report) }, nil
+	return func() { j.record(next, change.Report) }, nil
 }
 
 // record makes h the stored header, and tells the runner.
-func (j *keyJobs[T]) record(h *header, report jobs.Report) {
-	j.stored.Store(&header{entries: h.entries, receipts: h.receipts, floor: h.floor})
+func (j *keyJobs[T]) record(h *jobs.Header, report jobs.Report) {
+	j.stored.Store(h.AsStored())
 	if isUnchanged := len(report.Put) == 0 && len(report.Removed) == 0; isUnchanged {
 		return
 	}
@@ -82,10 +82,10 @@ func (c *stateCell[T]) jobsAlarm() (time.Time, error) {
 	switch {
 	case h != nil && c.value.Load() == nil: // the failed write may still add an entry
 		return time.Time{}, errStateUnknown
-	case !h.hasEntries():
+	case !h.HasEntries():
 		return time.Time{}, nil
 	}
-	return jobs.AlarmTime(h.earliestMs()), nil
+	return jobs.AlarmTime(h.EarliestMs()), nil
 }
 
 // HasJob implements [jobs.Row].
@@ -93,7 +93,7 @@ func (j *keyJobs[T]) HasJob(name string) bool { return j.cell.state.handlers.job
 
 // Amend implements [jobs.Row].
 func (j *keyJobs[T]) Amend(ctx context.Context, amendments []jobs.Amendment) error {
-	_, err := j.store(ctx, func(_ *T, h *header) (*header, error) { return h.amended(amendments), nil })
+	_, err := j.store(ctx, func(_ *T, h *jobs.Header) (*jobs.Header, error) { return h.Amended(amendments), nil })
 	return err
 }
 

@@ -21,7 +21,7 @@ var errJobNoReturn = errors.New("the job's handler has ended its goroutine")
 func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err error) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(ErrJobCanceled) // a goroutine that the handler has left behind must not write
-	entry := j.stored.Load().find(token)
+	entry := j.stored.Load().Find(token)
 	if entry == nil {
 		return nil
 	}
@@ -44,7 +44,7 @@ func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err er
 
 // awaitHandler returns the result of a job's handler. It does not wait for one that ignores ctx, because that
 // would hold up the key's move.
-func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *headerEntry, attempt int) (Change[T], error) {
+func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *jobs.Entry, attempt int) (Change[T], error) {
 	a := j.cell.activation
 	value, err := j.cell.state.Get(a)
 	if err != nil {
@@ -85,8 +85,8 @@ func (j *keyJobs[T]) updateFor(ctx, attempt context.Context, token string, chang
 	if attempt.Err() != nil {
 		return zero, ErrJobCanceled
 	}
-	v, err := j.store(ctx, func(v *T, h *header) (next *header, err error) {
-		if h.find(token) == nil || attempt.Err() != nil {
+	v, err := j.store(ctx, func(v *T, h *jobs.Header) (next *jobs.Header, err error) {
+		if h.Find(token) == nil || attempt.Err() != nil {
 			return nil, ErrJobCanceled
 		}
 		return j.applyJobChange(v, h, change)
@@ -104,12 +104,12 @@ var errTokenGone = errors.New("the row lacks the job's token")
 // because the context of a canceled job may be canceled too late.
 func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Change[T]) error {
 	var changed *T
-	_, err := j.store(ctx, func(v *T, h *header) (*header, error) {
-		job := h.find(token)
+	_, err := j.store(ctx, func(v *T, h *jobs.Header) (*jobs.Header, error) {
+		job := h.Find(token)
 		if job == nil {
 			return nil, errTokenGone
 		}
-		h = h.withFinished(job)
+		h = h.WithFinished(job)
 		if result == nil {
 			return h, nil
 		}
@@ -137,7 +137,7 @@ func (j *keyJobs[T]) checkStorable(v T) error {
 }
 
 // applyJobChange is State.applyChange for a change whose failure is that of a job or a message.
-func (j *keyJobs[T]) applyJobChange(v *T, h *header, change Change[T]) (next *header, err error) {
+func (j *keyJobs[T]) applyJobChange(v *T, h *jobs.Header, change Change[T]) (next *jobs.Header, err error) {
 	err = j.callJobCode(func() (err error) {
 		next, err = j.cell.applyChange(v, h, change)
 		return err

@@ -31,7 +31,7 @@ type Key struct {
 	activation *Activation
 	handlers   *jobHandlers // nil for a State without jobs
 	reset      func()       // deletes the value
-	header     *header
+	header     *jobs.Header
 	err        error
 	canSend    bool // a service.Service runs the member
 	isClosed   atomic.Bool
@@ -87,7 +87,7 @@ func (k *Key) schedule(name string, options JobOptions) (err error) {
 func (k *Key) Cancel(id string) {
 	k.checkOpen()
 	if id != "" {
-		k.header = k.header.without(func(e *headerEntry) bool { return e.ID == id })
+		k.header = k.header.WithoutID(id)
 	}
 }
 
@@ -122,13 +122,13 @@ func (k *Key) send(to placement.Identity, name string, args any) error {
 func (k *Key) Delete() {
 	k.checkOpen()
 	k.reset()
-	k.header = k.header.withoutJobs()
+	k.header = k.header.WithoutJobs()
 }
 
 func (k *Key) add(e jobs.Entry) error {
 	e.Token = jobs.NewToken(k.activation.Epoch)
-	k.header = k.header.with(e)
-	if size := k.header.entriesBytes(); size > jobs.EntriesBytesMax {
+	k.header = k.header.With(e)
+	if size := k.header.EntriesBytes(); size > jobs.EntriesBytesMax {
 		return fmt.Errorf("%w: the key's jobs and messages would have %d bytes of JSON, at most %d are allowed",
 			ErrLimit, size, jobs.EntriesBytesMax)
 	}
@@ -163,7 +163,7 @@ func encodeArgs(args any) (json.RawMessage, error) {
 	if args == nil {
 		return nil, nil
 	}
-	text, err := compactJSON(args)
+	text, err := jobs.CompactJSON(args)
 	if err == nil {
 		err = roundtrip.CheckStrings(args, text)
 	}

@@ -59,7 +59,7 @@ func (s *State[T]) List(ctx context.Context, kind string) iter.Seq2[StoredKey[T]
 
 func (s *State[T]) storedKeyOf(kind string, row *jobhook.Row[T]) (StoredKey[T], error) {
 	id, item := placement.Identity{Kind: kind, Key: row.Key}, StoredKey[T]{Key: row.Key}
-	h, err := parseHeader(row.Header)
+	h, err := jobs.ParseHeader(row.Header)
 	if err = cmp.Or(err, row.Err); err != nil {
 		return item, fmt.Errorf("list %v: %w", id, err)
 	}
@@ -67,7 +67,7 @@ func (s *State[T]) storedKeyOf(kind string, row *jobhook.Row[T]) (StoredKey[T], 
 	if s.Prepare != nil {
 		s.Prepare(id, &item.Value)
 	}
-	for _, e := range h.entries {
+	for _, e := range h.Entries() {
 		if !e.Sent { // otherwise it has arrived, and only its receipt is left
 			job := StoredJob{Name: e.Name, ID: e.ID, To: jobs.IdentityOf(e.To), At: time.UnixMilli(e.At), Attempts: e.Tries, Error: e.Error}
 			item.Jobs = append(item.Jobs, job)
@@ -95,7 +95,7 @@ func (s *State[T]) Sweep(ctx context.Context, client *Client, kind string) (acti
 	placing.SetLimit(sweepConcurrency)
 	var placed atomic.Int64
 	err = s.visitRows(ctx, kind, true, func(row *jobhook.Row[T]) bool {
-		if h, err := parseHeader(row.Header); err == nil && !h.hasEntries() {
+		if h, err := jobs.ParseHeader(row.Header); err == nil && !h.HasEntries() {
 			return true
 		}
 		id := placement.Identity{Kind: kind, Key: row.Key}

@@ -18,7 +18,7 @@ func (w *world) schedule(key, name string, in time.Duration) (token string) {
 	return token
 }
 
-func (w *world) firstEntry(key string) Entry { return w.row(key).header.Entries[0] }
+func (w *world) firstEntry(key string) Entry { return w.row(key).entries()[0] }
 
 func failsWith(err error) func(context.Context, Entry, int) error {
 	return func(context.Context, Entry, int) error { return err }

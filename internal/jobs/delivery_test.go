@@ -40,14 +40,14 @@ func TestMessage_LeavesOnlyFloor(t *testing.T) {
 		want(w, "deliveries", deliveries.Load(), 2)
 		want(w, "observed", len(w.observed(Done)), deliveryMax+1)
 		pass(forgetDelay - time.Millisecond)
-		want(w, "receipts", len(w.row(wallet).header.Receipts), deliveryMax+1)
+		want(w, "receipts", len(w.row(wallet).header.receipts), deliveryMax+1)
 		w.send(wallet, 1)
 		pass(time.Millisecond)
-		want(w, "receipts after the first are due", len(w.row(wallet).header.Receipts), 1)
-		want(w, "floor", w.row(wallet).header.Floor, stamp)
+		want(w, "receipts after the first are due", len(w.row(wallet).header.receipts), 1)
+		want(w, "floor", w.row(wallet).header.floor, stamp)
 		pass(forgetDelay)
 		sender := w.row(chat).header
-		want(w, "the sender's header is empty", sender.IsEmpty(), true)
+		want(w, "the sender's header is empty", sender.Encode() == "", true)
 		w.checkOrder(wallet)
 	})
 }
@@ -70,7 +70,7 @@ func TestMessage_FailureHoldsUpOnlyItsRoute(t *testing.T) {
 		}
 		w.send(wallet, 3)
 		pass(time.Minute)
-		failed, behind := w.row(chat).header.Entries[0], w.row(chat).header.Entries[1]
+		failed, behind := w.row(chat).entries()[0], w.row(chat).entries()[1]
 		want(w, "stored error", failed.Error, errHandler.Error())
 		want(w, "has the long backoff", failed.Tries <= 7, true)
 		want(w, "time of the message behind it", behind.At, failed.At)
@@ -88,7 +88,7 @@ func TestMessage_FailureHoldsUpOnlyItsRoute(t *testing.T) {
 func TestMessage_PassesSkewedFloor(t *testing.T) {
 	runWorld(t, func(w *world) {
 		w.countDeliveries(w.arrive)
-		w.change(wallet, func(r *row) { r.header.Floor = time.Now().Add(time.Hour).UnixMilli() })
+		w.change(wallet, func(r *row) { r.header.floor = time.Now().Add(time.Hour).UnixMilli() })
 		w.send(wallet, 2)
 		w.checkOrder(wallet)
 	})
@@ -160,36 +160,36 @@ func TestHeader_Receive(t *testing.T) {
 		floor    int64
 	}{
 		"new":                    {ack: Ack{Applied: 2}, applied: "ab"},
-		"receipt":                {header: Header{Receipts: []string{"a"}}, ack: Ack{Applied: 2}, applied: "b"},
-		"receipt below floor":    {header: Header{Receipts: []string{"a"}, Floor: 15}, ack: Ack{Applied: 2}, applied: "b", floor: 15},
-		"at floor":               {header: Header{Floor: 10}, ack: Ack{Floor: 10}, floor: 10},
-		"forget":                 {header: Header{Receipts: []string{"a"}}, isForget: true, ack: Ack{Applied: 2}, floor: 20},
-		"forget keeps the floor": {header: Header{Floor: 30}, isForget: true, ack: Ack{Applied: 2}, floor: 30},
+		"receipt":                {header: Header{receipts: []string{"a"}}, ack: Ack{Applied: 2}, applied: "b"},
+		"receipt below floor":    {header: Header{receipts: []string{"a"}, floor: 15}, ack: Ack{Applied: 2}, applied: "b", floor: 15},
+		"at floor":               {header: Header{floor: 10}, ack: Ack{Floor: 10}, floor: 10},
+		"forget":                 {header: Header{receipts: []string{"a"}}, isForget: true, ack: Ack{Applied: 2}, floor: 20},
+		"forget keeps the floor": {header: Header{floor: 30}, isForget: true, ack: Ack{Applied: 2}, floor: 30},
 		"full": {
-			header: Header{Receipts: make([]string, ReceiptsMax-1)},
+			header: Header{receipts: make([]string, ReceiptsMax-1)},
 			ack:    Ack{Applied: 1, Failure: "wallet/1 already has 20000 receipts"}, applied: "a",
 		},
 	} {
-		applied, h, before := "", test.header, fmt.Sprint(test.header)
-		ack := h.Receive(Delivery{To: wallet, IsForget: test.isForget, Messages: messages}, func(m Entry) error {
+		applied, before := "", fmt.Sprint(test.header)
+		d := Delivery{To: wallet, IsForget: test.isForget, Messages: messages}
+		h, ack := test.header.Receive(d, func(h *Header, m Entry) (*Header, error) {
 			applied += m.Token
-			return nil
+			return h, nil
 		})
 		want(t, name+": ack", ack, test.ack)
 		want(t, name+": applied", applied, test.applied)
-		want(t, name+": floor", h.Floor, test.floor)
+		want(t, name+": floor", h.floor, test.floor)
 		want(t, name+": the snapshot is unchanged", fmt.Sprint(test.header) == before, true)
 	}
 }
 
 func TestHeader_Amend(t *testing.T) {
-	h := Header{Entries: []Entry{
-		{Token: "a", Args: json.RawMessage("1"), Tries: 2, Error: "x", Stamp: 9},
-		{Token: "b"},
-		{Token: "c", At: 5, Tries: 2, Error: "x"},
-	}}
-	h.Amend([]Amendment{{Token: "a", Sent: true, At: 7, Stamp: 8}, {Token: "b", Remove: true}, {Token: "c", Tries: 3}, {Token: "gone", At: 1}})
-	got, _ := json.Marshal(h.Entries)
+	h := new(Header).
+		With(Entry{Token: "a", Args: json.RawMessage("1"), Tries: 2, Error: "x", Stamp: 9}).
+		With(Entry{Token: "b"}).
+		With(Entry{Token: "c", At: 5, Tries: 2, Error: "x"})
+	h = h.Amended([]Amendment{{Token: "a", Sent: true, At: 7, Stamp: 8}, {Token: "b", Remove: true}, {Token: "c", Tries: 3}, {Token: "gone", At: 1}})
+	got, _ := json.Marshal(h.Entries())
 	want(t, "entries", string(got), `[{"t":"a","name":"","at":7,"stamp":9,"sent":true},{"t":"c","name":"","at":5,"tries":3,"error":"x"}]`)
-	want(t, "a header with only a floor is empty", (&Header{Floor: 1}).IsEmpty(), false)
+	want(t, "a header with only a floor", (&Header{floor: 1}).Encode(), `{"jobs":[],"receipts":[],"floor":1}`)
 }

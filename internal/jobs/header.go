@@ -1,42 +1,111 @@
 package jobs
 
-import (
-	"cmp"
-	"errors"
-	"fmt"
-	"slices"
-)
+import "slices"
 
-// Header is the first line of a row that has jobs or messages, or has received a message. Its methods
-// never modify the slices that it has, so a copy of the struct is a snapshot.
+// Header is the first line of a row that has jobs or messages, or has received a message. The zero value is the
+// header of a row without that line.
+//
+// A Header never changes: a method that edits it returns another. So a change that fails leaves nothing behind,
+// and a job can read the stored header while a request prepares the next.
+//
+// A State without jobs has a nil Header. Only [Header.HasEntries], [Header.WithoutID] and [Header.WithoutJobs]
+// accept that.
 type Header struct {
-	Entries []Entry `json:"jobs"`
-	// Receipts has the tokens of the applied messages whose senders may not know that yet.
-	Receipts []string `json:"receipts"`
-	// Floor is the highest stamp of a message whose receipt is forgotten.
-	Floor int64 `json:"floor"`
+	entries []*encodedEntry
+	// receipts has the tokens of the applied messages whose senders may not yet know that they were applied.
+	receipts []string
+	// floor is the highest stamp of a message whose receipt is forgotten.
+	floor int64
+
+	// finished has the tokens of the jobs that their own results have removed since the last write. It is not
+	// stored, and only affects [Header.ChangeTo].
+	finished []string
 }
 
-// IsEmpty reports whether the row needs no header.
-func (h *Header) IsEmpty() bool { return len(h.Entries) == 0 && len(h.Receipts) == 0 && h.Floor == 0 }
+// HasEntries reports whether the header has a job or a message.
+func (h *Header) HasEntries() bool { return h != nil && len(h.entries) > 0 }
 
-// Amend applies the runner's amendments.
-func (h *Header) Amend(amendments []Amendment) {
+// Entries returns the jobs and messages, in the order in which they were added.
+func (h *Header) Entries() []Entry {
+	entries := make([]Entry, len(h.entries))
+	for i, e := range h.entries {
+		entries[i] = e.Entry
+	}
+	return entries
+}
+
+// Find returns the entry with a token, or nil. The caller must not modify the entry.
+func (h *Header) Find(token string) *Entry {
+	for _, e := range slices.Backward(h.entries) { // most jobs run right after they were added
+		if e.Token == token {
+			return &e.Entry
+		}
+	}
+	return nil
+}
+
+// EarliestMs returns the earliest [Entry.At]. The header must have an entry.
+func (h *Header) EarliestMs() int64 {
+	atMs := h.entries[0].At
+	for _, e := range h.entries {
+		atMs = min(atMs, e.At)
+	}
+	return atMs
+}
+
+// With returns the header with a further entry at its end. The entry's Args must be valid JSON, or empty.
+func (h *Header) With(e Entry) *Header {
+	next := *h
+	next.entries = append(slices.Clip(h.entries), encodeEntry(e))
+	return &next
+}
+
+// WithoutID returns the header without the job that has an ID.
+func (h *Header) WithoutID(id string) *Header {
+	return h.without(func(e *Entry) bool { return e.ID == id })
+}
+
+// WithoutJobs returns the header after the deletion of its key. The messages stay, because a message that is
+// committed must arrive. The receipts and the floor stay, so that a received message is not applied again.
+func (h *Header) WithoutJobs() *Header {
+	return h.without(func(e *Entry) bool { return !e.IsMessage() })
+}
+
+// WithFinished returns the header to store with the result of a job. job must come from h.Find.
+func (h *Header) WithFinished(job *Entry) *Header {
+	next := h.without(func(e *Entry) bool { return e == job })
+	next.finished = append(slices.Clip(h.finished), job.Token)
+	return next
+}
+
+// without returns h itself if it has no entry to remove.
+func (h *Header) without(isRemoved func(*Entry) bool) *Header {
+	matches := func(e *encodedEntry) bool { return isRemoved(&e.Entry) }
+	if !h.HasEntries() || !slices.ContainsFunc(h.entries, matches) {
+		return h
+	}
+	next := *h
+	next.entries = slices.DeleteFunc(slices.Clone(h.entries), matches)
+	return &next
+}
+
+// Amended returns the header with the runner's amendments.
+func (h *Header) Amended(amendments []Amendment) *Header {
 	byToken := make(map[string]Amendment, len(amendments))
 	for _, a := range amendments {
 		byToken[a.Token] = a
 	}
-	entries := make([]Entry, 0, len(h.Entries))
-	for _, e := range h.Entries {
-		a, isAmended := byToken[e.Token]
-		if isAmended {
-			e = a.applyTo(e)
-		}
-		if !a.Remove {
-			entries = append(entries, e)
+	next := *h
+	next.entries = make([]*encodedEntry, 0, len(h.entries))
+	for _, e := range h.entries {
+		switch a, isAmended := byToken[e.Token]; {
+		case !isAmended:
+			next.entries = append(next.entries, e)
+		case !a.Remove:
+			next.entries = append(next.entries, encodeEntry(a.applyTo(e.Entry)))
 		}
 	}
-	h.Entries = entries
+	return &next
 }
 
 func (a Amendment) applyTo(e Entry) Entry {
@@ -56,47 +125,7 @@ func (a Amendment) applyTo(e Entry) Entry {
 	return e
 }
 
-// showsIn reports whether a message is at least as far as the amendment takes it.
+// showsIn reports whether a message already has the progress that the amendment records.
 func (a Amendment) showsIn(message Entry) bool {
 	return !a.Remove && (message.Sent || !a.Sent) && message.Stamp >= a.Stamp
-}
-
-// Receive applies the messages of a delivery in order, up to the first that is refused or fails. apply
-// makes a message's change, which may add entries to h, or makes none if it fails. The caller must store
-// the header and the value together before it passes on the ack.
-func (h *Header) Receive(d Delivery, apply func(message Entry) error) (ack Ack) {
-	if d.IsForget {
-		h.forget(d.Messages)
-		return Ack{Applied: len(d.Messages)}
-	}
-	h.Receipts = slices.Clip(h.Receipts)
-	for _, m := range d.Messages {
-		switch {
-		case slices.Contains(h.Receipts, m.Token): // an earlier ack was lost
-		case m.Stamp <= h.Floor:
-			ack.Floor = h.Floor
-			return ack
-		case len(h.Receipts) >= ReceiptsMax:
-			ack.Failure = fmt.Sprintf("%s already has %d receipts", d.To, ReceiptsMax)
-			return ack
-		default:
-			if err := apply(m); err != nil {
-				ack.Failure = cmp.Or(err.Error(), "the message has failed")
-				ack.IsHandlerError = errors.As(err, new(*HandlerError))
-				return ack
-			}
-			h.Receipts = append(h.Receipts, m.Token)
-		}
-		ack.Applied++
-	}
-	return ack
-}
-
-func (h *Header) forget(messages []Entry) {
-	forgotten := make(map[string]bool, len(messages))
-	for _, m := range messages {
-		forgotten[m.Token] = true
-		h.Floor = max(h.Floor, m.Stamp)
-	}
-	h.Receipts = slices.DeleteFunc(slices.Clone(h.Receipts), func(token string) bool { return forgotten[token] })
 }

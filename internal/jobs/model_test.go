@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -31,36 +30,29 @@ type row struct {
 
 // clip makes a copy of a row safe for append.
 func (r row) clip() row {
-	r.header.Entries = slices.Clip(r.header.Entries)
 	r.scheduled, r.canceled, r.results = slices.Clip(r.scheduled), slices.Clip(r.canceled), slices.Clip(r.results)
 	r.sent, r.received = slices.Clip(r.sent), slices.Clip(r.received)
 	return r
 }
 
+func (r row) entries() []Entry { return r.header.Entries() }
+
 func (r *row) schedule(name string, in time.Duration) (token string) {
 	e := Entry{Token: NewToken(r.epoch), Name: name, At: time.Now().Add(in).UnixMilli()}
-	r.header.Entries, r.scheduled = append(r.header.Entries, e), append(r.scheduled, e.Token)
+	r.header, r.scheduled = *r.header.With(e), append(r.scheduled, e.Token)
 	return e.Token
 }
 
 // send adds a message whose sender's clock is wrong by skew.
 func (r *row) send(to string, skew time.Duration) {
 	e := Entry{Token: NewToken(r.epoch), Name: "note", To: to, At: time.Now().UnixMilli(), Stamp: time.Now().Add(skew).UnixMilli()}
-	r.header.Entries, r.sent = append(r.header.Entries, e), append(r.sent, e)
+	r.header, r.sent = *r.header.With(e), append(r.sent, e)
 }
 
-func (r *row) find(token string) (Entry, bool) {
-	i := slices.IndexFunc(r.header.Entries, func(e Entry) bool { return e.Token == token })
-	if i < 0 {
-		return Entry{}, false
-	}
-	return r.header.Entries[i], true
-}
-
-func (r *row) remove(token string) { r.header.Amend([]Amendment{{Token: token, Remove: true}}) }
+func (r *row) amend(amendments ...Amendment) { r.header = *r.header.Amended(amendments) }
 
 func (r *row) cancel(token string) {
-	r.remove(token)
+	r.amend(Amendment{Token: token, Remove: true})
 	r.canceled = append(r.canceled, token)
 }
 
@@ -147,14 +139,17 @@ func (w *world) commit(key string, r row) (ok bool) {
 // arrive passes a delivery to the receiver's owner.
 func (w *world) arrive(ctx context.Context, d Delivery) (Ack, error) {
 	var ack Ack
-	err := w.owner(d.To).write(ctx, "", func(r *row) {
-		ack = r.header.Receive(d, func(e Entry) error {
+	err := w.owner(d.To).write(ctx, func(r *row) {
+		var next *Header
+		next, ack = r.header.Receive(d, func(h *Header, e Entry) (*Header, error) {
+			r.header = *h
 			if err := w.message(r, d.From, e); err != nil {
-				return err
+				return nil, err
 			}
 			r.received = append(r.received, Delivery{From: d.From, Messages: []Entry{e}})
-			return nil
+			return new(r.header), nil
 		})
+		r.header = *next
 	})
 	return ack, err
 }
@@ -202,7 +197,7 @@ func (w *world) newOwner(key string, epoch placement.Epoch) *owner {
 // change stores a change, and returns once the runner has done all that needs no time.
 func (w *world) change(key string, change func(*row)) {
 	w.Helper()
-	if err := w.owner(key).write(w.Context(), "", change); err != nil {
+	if err := w.owner(key).write(w.Context(), change); err != nil {
 		w.Fatal(err)
 	}
 	synctest.Wait()
@@ -211,8 +206,8 @@ func (w *world) change(key string, change func(*row)) {
 // alarm does what a store does for an alarm.
 func (o *owner) alarm() {
 	_ = o.inTurn(o.ctx, func() error {
-		o.queue.Report(Report{IsWhole: true, Put: o.copy.header.Entries})
-		return o.store("", func(*row) {})
+		o.queue.Report(Report{IsWhole: true, Put: o.copy.header.Entries()})
+		return o.store(func(*row) {})
 	})
 }
 
@@ -243,18 +238,20 @@ func (o *owner) load() error {
 		return errOutage
 	}
 	o.copy = &r
-	o.queue.Report(Report{IsWhole: true, Put: r.header.Entries})
+	o.queue.Report(Report{IsWhole: true, Put: r.header.Entries()})
 	return nil
 }
 
-// write stores a change. finished is the token of the job whose result that is, if any.
-func (o *owner) write(ctx context.Context, finished string, change func(*row)) error {
-	return o.inTurn(ctx, func() error { return o.store(finished, change) })
+// write stores a change.
+func (o *owner) write(ctx context.Context, change func(*row)) error {
+	return o.inTurn(ctx, func() error { return o.store(change) })
 }
 
-func (o *owner) store(finished string, change func(*row)) error {
+func (o *owner) store(change func(*row)) error {
 	w, old, next := o.world, *o.copy, o.copy.clip()
 	change(&next)
+	report := old.header.ChangeTo(&next.header).Report
+	next.header = *next.header.AsStored()
 	next.version++
 	o.copy = nil
 	if w.faultPercent.Load() > 0 {
@@ -270,26 +267,8 @@ func (o *owner) store(finished string, change func(*row)) error {
 		return errOutage
 	}
 	o.copy = &next
-	o.queue.Report(reportOf(old, next, finished))
+	o.queue.Report(report)
 	return nil
-}
-
-func reportOf(old, next row, finished string) (report Report) {
-	before := map[string]Entry{}
-	for _, e := range old.header.Entries {
-		before[e.Token] = e
-	}
-	for _, e := range next.header.Entries {
-		if !reflect.DeepEqual(before[e.Token], e) {
-			report.Put = append(report.Put, e)
-		}
-		delete(before, e.Token)
-	}
-	delete(before, finished)
-	for token := range before {
-		report.Removed = append(report.Removed, token)
-	}
-	return report
 }
 
 func (o *owner) Hold(ctx context.Context, work func(context.Context) error) error {
@@ -305,21 +284,20 @@ func (o *owner) Hold(ctx context.Context, work func(context.Context) error) erro
 func (o *owner) HasJob(name string) bool { return name != "unknown" }
 
 func (o *owner) Run(ctx context.Context, token string, attempt int) error {
-	var job Entry
-	var exists bool
+	var job *Entry
 	err := o.inTurn(ctx, func() error {
-		job, exists = o.copy.find(token)
+		job = o.copy.header.Find(token)
 		return nil
 	})
-	if err != nil || !exists {
+	if err != nil || job == nil {
 		return err
 	}
-	if err := o.world.job(ctx, job, attempt); err != nil {
+	if err := o.world.job(ctx, *job, attempt); err != nil {
 		return err
 	}
-	return o.write(ctx, token, func(r *row) {
-		if _, exists := r.find(token); exists {
-			r.remove(token)
+	return o.write(ctx, func(r *row) {
+		if job := r.header.Find(token); job != nil {
+			r.header = *r.header.WithFinished(job)
 			r.results = append(r.results, token)
 			o.world.onResult(r)
 		}
@@ -327,7 +305,7 @@ func (o *owner) Run(ctx context.Context, token string, attempt int) error {
 }
 
 func (o *owner) Amend(ctx context.Context, amendments []Amendment) error {
-	return o.write(ctx, "", func(r *row) { r.header.Amend(amendments) })
+	return o.write(ctx, func(r *row) { r.amend(amendments...) })
 }
 
 func (o *owner) Move(wakeAt time.Time) {

@@ -51,7 +51,7 @@ func (w *world) step() {
 	key := w.anyKey()
 	request := func(change func(*row)) {
 		o := w.owner(key)
-		go func() { _ = o.write(o.ctx, "", change) }() // the ledger shows whether it has landed
+		go func() { _ = o.write(o.ctx, change) }() // the ledger shows whether it has landed
 	}
 	switch w.intN(10) {
 	case 0:
@@ -62,8 +62,8 @@ func (w *world) step() {
 		request(func(r *row) { r.schedule("work", w.upTo(2*time.Second)) })
 	case 4:
 		request(func(r *row) {
-			if i := slices.IndexFunc(r.header.Entries, func(e Entry) bool { return !e.IsMessage() }); i >= 0 {
-				r.cancel(r.header.Entries[i].Token)
+			if i := slices.IndexFunc(r.entries(), func(e Entry) bool { return !e.IsMessage() }); i >= 0 {
+				r.cancel(r.entries()[i].Token)
 			}
 		})
 	default:
@@ -128,7 +128,7 @@ func (w *world) faultyDeliver(ctx context.Context, d Delivery) (Ack, error) {
 func (w *world) ringAlarms() {
 	for ctxtime.Wait(w.Context(), recoveryDelay) {
 		for _, key := range seededKeys {
-			if len(w.row(key).header.Entries) > 0 {
+			if len(w.row(key).entries()) > 0 {
 				w.owner(key).alarm()
 			}
 		}
@@ -136,7 +136,7 @@ func (w *world) ringAlarms() {
 }
 
 func (w *world) awaitEmptyRows() {
-	hasEntries := func(key string) bool { return len(w.row(key).header.Entries) > 0 }
+	hasEntries := func(key string) bool { return len(w.row(key).entries()) > 0 }
 	for begin := time.Now(); time.Since(begin) < 3*backoffMax; {
 		if time.Sleep(time.Minute); !slices.ContainsFunc(seededKeys, hasEntries) { // late copies have arrived too
 			return
@@ -155,7 +155,7 @@ func (w *world) checkJobs(key string) {
 
 func (w *world) checkMessages(receiver string) {
 	r := w.row(receiver)
-	want(w, "the receipts of "+receiver, len(r.header.Receipts), 0)
+	want(w, "the receipts of "+receiver, len(r.header.receipts), 0)
 	for _, sender := range seededKeys {
 		var sent, received []string
 		for _, m := range w.row(sender).sent {

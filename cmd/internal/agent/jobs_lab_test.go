@@ -3,7 +3,6 @@
 package agent
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -38,19 +37,17 @@ func (d *jobsDatabase) open(a *labAgent) *fakeState {
 }
 
 // write changes a header and reports it, except for the removal of the job whose call that is.
-func (d *jobsDatabase) write(s *fakeState, call link.Frame, change func(*jobs.Header)) (reply link.Frame) {
+func (d *jobsDatabase) write(s *fakeState, call link.Frame, change func(*jobs.Header) *jobs.Header) (reply link.Frame) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	h := d.headers[call.Key]
-	change(&h)
+	h = *change(&h)
 	d.headers[call.Key] = h
 	if call.Op != link.OpRun {
-		s.send(link.Frame{Op: link.OpStored, Key: call.Key, Epoch: call.Epoch, Report: &jobs.Report{IsWhole: true, Put: h.Entries}})
+		s.send(link.Frame{Op: link.OpStored, Key: call.Key, Epoch: call.Epoch, Report: &jobs.Report{IsWhole: true, Put: h.Entries()}})
 	}
-	for _, e := range h.Entries {
-		if reply.JobsAt == 0 || e.At < reply.JobsAt {
-			reply.JobsAt = e.At
-		}
+	if h.HasEntries() {
+		reply.JobsAt = h.EarliestMs()
 	}
 	return reply
 }
@@ -64,34 +61,39 @@ func (d *jobsDatabase) add(s *fakeState, key link.Frame, e jobs.Entry, in time.D
 	}
 	key.JobsAt = e.At
 	s.want("", link.OpAlarm, key)
-	d.write(s, key, func(h *jobs.Header) { h.Entries = append(slices.Clip(h.Entries), e) })
+	d.write(s, key, func(h *jobs.Header) *jobs.Header { return h.With(e) })
 }
 
 func (d *jobsDatabase) entries(key string) []jobs.Entry {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.headers[key].Entries
+	h := d.headers[key]
+	return h.Entries()
 }
 
 func (d *jobsDatabase) handle(s *fakeState, call link.Frame) (reply link.Frame) {
 	switch call.Op {
 	case link.OpDeadline, link.OpVisit:
-		return d.write(s, call, func(*jobs.Header) {})
+		return d.write(s, call, func(h *jobs.Header) *jobs.Header { return h })
 	case link.OpAmend:
-		d.write(s, call, func(h *jobs.Header) { h.Amend(call.Amendments) })
+		d.write(s, call, func(h *jobs.Header) *jobs.Header { return h.Amended(call.Amendments) })
 	case link.OpReceive:
-		d.write(s, call, func(h *jobs.Header) {
-			reply.Ack = new(h.Receive(*call.Delivery, func(jobs.Entry) error {
+		d.write(s, call, func(h *jobs.Header) *jobs.Header {
+			next, ack := h.Receive(*call.Delivery, func(h *jobs.Header, _ jobs.Entry) (*jobs.Header, error) {
 				d.lab.record(s.name, "message", call.Key, "from", call.Delivery.From)
-				return nil
-			}))
+				return h, nil
+			})
+			reply.Ack = &ack
+			return next
 		})
 	case link.OpRun:
 		if d.job != nil {
 			reply = d.job(s, call)
 		}
 		if reply.Error == "" {
-			d.write(s, call, func(h *jobs.Header) { h.Amend([]jobs.Amendment{{Token: call.Token, Remove: true}}) })
+			d.write(s, call, func(h *jobs.Header) *jobs.Header {
+				return h.Amended([]jobs.Amendment{{Token: call.Token, Remove: true}})
+			})
 			d.lab.record(s.name, "result", call.Key)
 		}
 	}

@@ -236,8 +236,8 @@ func TestJobs_Sweep(t *testing.T) {
 	runLab(t, func(l *lab) {
 		d := l.newJobsDatabase()
 		d.job = l.jobTakes("a1", 2*time.Second)
-		d.headers["due"] = jobs.Header{Entries: []jobs.Entry{{Token: "1-a", Name: "work", At: millisIn(0)}}}
-		d.headers["later"] = jobs.Header{Entries: []jobs.Entry{{Token: "1-b", Name: "work", At: millisIn(time.Minute)}}}
+		d.headers["due"] = *new(jobs.Header).With(jobs.Entry{Token: "1-a", Name: "work", At: millisIn(0)})
+		d.headers["later"] = *new(jobs.Header).With(jobs.Entry{Token: "1-b", Name: "work", At: millisIn(time.Minute)})
 		a := d.newAgent("a1").start()
 		d.open(a).want("", link.OpSweep, link.Frame{TableID: jobsState.TableID, Keys: []string{"due", "later"}})
 		time.Sleep(time.Second)

@@ -5,7 +5,7 @@ package mutants
 func goJobMutants() []Mutant {
 	const (
 		state    = "lookupclient/state.go"
-		header   = "lookupclient/state_header.go"
+		header   = "internal/jobs/header.go"
 		row      = "lookupclient/state_jobs_row.go"
 		run      = "lookupclient/state_jobs_run.go"
 		receive  = "lookupclient/state_jobs_receive.go"
@@ -27,7 +27,7 @@ func goJobMutants() []Mutant {
 		mutant("result-without-token", "the result of a job that was just replaced is stored", rows,
 			patch{run, "			return nil, errTokenGone\n", "			return j.applyJobChange(v, h, result)\n"}),
 		mutant("update-without-token", "a job that was just replaced still changes the value", rows,
-			patch{run, "h.find(token) == nil || attempt.Err() != nil", "attempt.Err() != nil"}),
+			patch{run, "h.Find(token) == nil || attempt.Err() != nil", "attempt.Err() != nil"}),
 		mutant("attempt-never-ends", "a goroutine of a failed attempt still changes the value", rows,
 			patch{run, "j.updateFor(callCtx, handling, ", "j.updateFor(callCtx, context.WithoutCancel(handling), "}),
 		mutant("result-not-kept", "a job runs again after the commit of its result has failed", rows,
@@ -37,7 +37,7 @@ func goJobMutants() []Mutant {
 		mutant("move-waits-for-job", "a job that ignores its context holds up its key's move", rows,
 			patch{run, "	case <-ctx.Done():\n", ""}),
 		mutant("job-without-alarm", "a write that lands late adds a job that nothing wakes", rows,
-			patch{row, "if change.alarmMs != 0 {", "if false {"}),
+			patch{row, "if change.AlarmMs != 0 {", "if false {"}),
 		mutant("alarm-ignores-jobs", "the result of Kind.Alarm ends the alarm of a waiting job", rows,
 			patch{alarm, "next, err := a.withJobsAlarm(deadline)", "next, err := deadline, error(nil)"}),
 		mutant("end-alarm-ignores-jobs", "EndAlarm ends the alarm of a waiting job", rows,
@@ -53,15 +53,15 @@ func goJobMutants() []Mutant {
 		mutant("batch-forgets-jobs", "a change of a batch erases the jobs of the earlier ones", rows,
 			patch{"lookupclient/state_batch_write.go", "c.apply(v, b.latestHeader())", "c.apply(v, b.cell.storedHeader())"}),
 		mutant("delete-keeps-jobs", "State.Delete does not cancel jobs", rows,
-			patch{state, "h.withoutJobs(), nil", "h, nil"}),
+			patch{state, "h.WithoutJobs(), nil", "h, nil"}),
 		mutant("delete-drops-messages", "a deletion drops the messages that are committed", rows,
 			patch{header, "return !e.IsMessage() })", "return true })"}),
 		mutant("load-drops-floor", "the next owner applies a late copy of a message", rows,
-			patch{header, "receipts: stored.Receipts, floor: stored.Floor}", "receipts: stored.Receipts}"}),
+			patch{"internal/jobs/header_json.go", "receipts: stored.Receipts, floor: stored.Floor}", "receipts: stored.Receipts}"}),
 		mutant("receipt-not-stored", "a message whose ack is lost is applied again", rows,
-			patch{receive, "next.receipts, next.floor = received.Receipts, received.Floor", "next.floor = received.Floor"}),
+			patch{"internal/jobs/header_receive.go", "	next.receipts = receipts\n", ""}),
 		mutant("failed-message-stored", "a message that has failed leaves a part of its change", rows,
-			patch{receive, "				*v, h = after, next\n			}\n", "				h = next\n			}\n			*v = after\n"}),
+			patch{receive, "			if err == nil {\n				*v = after\n			}\n", "			*v = after\n"}),
 		mutant("plain-state-loads-jobs", "a State without jobs loads a row with one, and erases it", rows,
 			patch{binding, `return header == ""`, "return true"}),
 		mutant("wrapper-erases-jobs", "a wrapper of the Store that drops its context erases the jobs", rows,

@@ -114,43 +114,43 @@ var runnerRules = []jobRule{
 var messageRules = []jobRule{
 	{
 		"message-without-receipt", "a message whose ack is lost is applied again", "TestSeeded",
-		"header.go", "case slices.Contains(h.Receipts, m.Token):", "case false:",
+		"header_receive.go", "case slices.Contains(receipts, m.Token):", "case false:",
 	},
 	{
 		"floor-not-checked", "a late copy is applied after its receipt is gone", "TestSeeded",
-		"header.go", "case m.Stamp <= h.Floor:", "case false:",
+		"header_receive.go", "case m.Stamp <= h.floor:", "case false:",
 	},
 	{
 		"floor-not-raised", "a forgotten receipt leaves no floor", "TestSeeded",
-		"header.go", "max(h.Floor, m.Stamp)", "max(h.Floor, 0)",
+		"header_receive.go", "max(next.floor, m.Stamp)", "max(next.floor, 0)",
 	},
 	{
 		"floor-falls", "the receipt of an old message lowers the floor", "TestHeader_Receive",
-		"header.go", "max(h.Floor, m.Stamp)", "m.Stamp",
+		"header_receive.go", "max(next.floor, m.Stamp)", "m.Stamp",
 	},
 	{
 		"floor-before-receipt", "a message that has a receipt is refused", "TestHeader_Receive",
-		"header.go", "Contains(h.Receipts, m.Token):", "Contains(h.Receipts, m.Token) && m.Stamp > h.Floor:",
+		"header_receive.go", "Contains(receipts, m.Token):", "Contains(receipts, m.Token) && m.Stamp > h.floor:",
 	},
 	{
 		"receipts-unlimited", "a key's receipts grow without a limit", "TestHeader_Receive",
-		"header.go", "case len(h.Receipts) >= ReceiptsMax:", "case false:",
+		"header_receive.go", "case len(receipts) >= ReceiptsMax:", "case false:",
 	},
 	{
 		"receipt-stays", "a receiver keeps each receipt", "TestSeeded",
-		"header.go", "return forgotten[token]", "return false",
+		"header_receive.go", "return forgotten[token]", "return false",
 	},
 	{
 		"message-overtakes", "a message is applied although an earlier one has failed", "TestSeeded",
-		"header.go", "new(*HandlerError))\n\t\t\t\treturn ack", "new(*HandlerError))\n\t\t\t\tcontinue",
+		"header_receive.go", "new(*HandlerError))\n\t\t\t\tbreak messages", "new(*HandlerError))\n\t\t\t\tcontinue",
 	},
 	{
 		"stamp-falls", "a late amendment lowers a message's stamp", "TestHeader_Amend",
-		"header.go", "max(e.Stamp, a.Stamp)", "cmp.Or(a.Stamp, e.Stamp)",
+		"header.go", "e.Stamp = max(e.Stamp, a.Stamp)", "if a.Stamp != 0 {\n\t\te.Stamp = a.Stamp\n\t}",
 	},
 	{
 		"floor-not-stored", "a header with only a floor counts as empty", "TestHeader_Amend",
-		"header.go", " && h.Floor == 0", "",
+		"header_json.go", " && h.floor == 0", "",
 	},
 	{
 		"refused-is-sent", "a sender takes a refused message for applied", "TestSeeded",

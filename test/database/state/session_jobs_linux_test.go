@@ -51,8 +51,17 @@ func (d *timed) schedule(o options) string {
 	return entries[len(entries)-1].Token
 }
 
+// rowHeader is the JSON of a header. Unlike jobs.ParseHeader, the tests decode it strictly.
+type rowHeader struct {
+	Entries  []jobs.Entry `json:"jobs"`
+	Receipts []string     `json:"receipts"`
+	Floor    int64        `json:"floor"`
+}
+
+func (h rowHeader) isEmpty() bool { return len(h.Entries) == 0 && len(h.Receipts) == 0 && h.Floor == 0 }
+
 // splitRow returns the stored header, and the rest of the column.
-func (s *session) splitRow() (h jobs.Header, rest string) {
+func (s *session) splitRow() (h rowHeader, rest string) {
 	s.t.Helper()
 	h, rest, err := parseColumn(s.stored().value.String)
 	if err != nil {
@@ -61,20 +70,20 @@ func (s *session) splitRow() (h jobs.Header, rest string) {
 	return h, rest
 }
 
-func parseColumn(column string) (h jobs.Header, rest string, err error) {
+func parseColumn(column string) (h rowHeader, rest string, err error) {
 	if !strings.HasPrefix(column, "j") {
 		return h, column, nil
 	}
 	line, rest, _ := strings.Cut(column[1:], "\n")
 	decoder := json.NewDecoder(strings.NewReader(line))
 	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&h); err != nil || h.IsEmpty() {
+	if err := decoder.Decode(&h); err != nil || h.isEmpty() {
 		return h, rest, fmt.Errorf("got the header %.200s (%v), want a valid one with some content", line, err)
 	}
 	return h, rest, nil
 }
 
-func (s *session) header() jobs.Header {
+func (s *session) header() rowHeader {
 	s.t.Helper()
 	h, _ := s.splitRow()
 	return h
@@ -109,7 +118,7 @@ func toJSON(value any) json.RawMessage {
 
 // columnWith returns a column with entries, as another release would store it.
 func columnWith(rest string, entries ...jobs.Entry) string {
-	return fmt.Sprintf("j%s\n%s", toJSON(jobs.Header{Entries: entries, Receipts: []string{}}), rest)
+	return fmt.Sprintf("j%s\n%s", toJSON(rowHeader{Entries: entries, Receipts: []string{}}), rest)
 }
 
 // storedJob returns a job of an earlier owner. at is in Unix seconds.

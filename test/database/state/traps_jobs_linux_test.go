@@ -222,22 +222,26 @@ func jobOfMovedKey(d *timed) {
 	d.wantStored("a")
 }
 
-// The library has the rules of [jobs.Header.Amend].
+// The library has the rules of [jobs.Header.Amended].
 func amendsJob(d *timed) {
 	d.change(appendItem("a"), schedule(options{"id": "a", "args": 1}), scheduleID("b"), sendScript("wallet", "1"), sendScript("wallet", "2")).wantSuccess()
-	want := d.header()
-	if len(want.Entries) != 4 {
-		d.t.Fatalf("got the entries %+v, want four", want.Entries)
+	entries := d.header().Entries
+	if len(entries) != 4 {
+		d.t.Fatalf("got the entries %+v, want four", entries)
 	}
-	t, stamp := tokensOf(want.Entries), want.Entries[2].Stamp
+	t, stamp := tokensOf(entries), entries[2].Stamp
+	want := new(jobs.Header)
+	for _, e := range entries {
+		want = want.With(e)
+	}
 	for i, amendments := range [][]jobs.Amendment{
 		{{Token: t[0], Tries: 1, At: soon * 1000, Error: "failed"}, {Token: t[2], Tries: 2, Error: "refused", Stamp: stamp + 5}},
 		{{Token: t[0], Tries: 2}, {Token: t[2], Stamp: stamp + 1}, {Token: "gone", Tries: 1}},
 		{{Token: t[2], Sent: true, At: later * 1000}, {Token: t[3], Remove: true}},
 	} {
 		d.amend(amendments...).wantSuccess()
-		want.Amend(amendments)
-		d.wantEqual(fmt.Sprint("the entries after amendment ", i), d.header().Entries, want.Entries)
+		want = want.Amended(amendments)
+		d.wantEqual(fmt.Sprint("the entries after amendment ", i), d.header().Entries, want.Entries())
 		d.wantKnown()
 		d.wantWrites(int64(2 + i))
 	}

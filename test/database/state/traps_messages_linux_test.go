@@ -176,7 +176,7 @@ func unknownMessage(d *timed) {
 }
 
 func tooManyReceipts(d *timed) {
-	full := jobs.Header{Entries: []jobs.Entry{}}
+	full := rowHeader{Entries: []jobs.Entry{}}
 	for i := range jobs.ReceiptsMax - 1 {
 		full.Receipts = append(full.Receipts, fmt.Sprint(i))
 	}
