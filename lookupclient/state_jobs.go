@@ -11,19 +11,23 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file has what an application sees of jobs and messages. state_jobs_row.go stores them,
-// state_jobs_run.go runs a job, and state_jobs_receive.go applies messages. Package jobs decides when.
+// This file has the public API of jobs and messages. state_jobs_row.go stores them, state_jobs_run.go runs a
+// job, and state_jobs_receive.go applies a message. Package internal/jobs decides when each of those happens.
 
 // ErrJobCanceled means that [Job.Update] has changed nothing, because the job was canceled, replaced or
 // deleted, or because its attempt has ended. The job's handler should return.
 var ErrJobCanceled = errors.New("the job is canceled, or its attempt has ended")
 
-// Change changes a copy of a key's value, and may schedule and cancel jobs, and send messages. If it returns
-// an error, none of that is stored. It should be quick, and have no other effect.
+// Change is a function that changes a copy of a key's value. Through key, it may also schedule and cancel
+// jobs, and send messages. If it returns an error, none of that is stored. The key's other requests wait for
+// a Change, so it should be quick. It should have no other effect, because its write may fail.
 type Change[T any] = func(v *T, key *Key) error
 
-// Change is [State.Batch] with a [Key], and has its rules and errors. If the cluster cannot set the alarm
-// for a new job or message, the error is [ErrNotWritten].
+// Change is like [State.Batch], but its function also gets a [Key], with which it can schedule jobs and send
+// messages. It has the rules and errors of Batch.
+//
+// A new job or message needs an alarm in the cluster, which wakes the key if its owner crashes. If the
+// cluster cannot set that alarm, Change stores nothing, and returns [ErrNotWritten].
 func (s *State[T]) Change(ctx context.Context, a *Activation, change Change[T]) (T, error) {
 	cell, err := s.cellOf(a)
 	if err != nil {
@@ -33,7 +37,7 @@ func (s *State[T]) Change(ctx context.Context, a *Activation, change Change[T]) 
 	return s.batch(ctx, a, func(v *T, h *jobs.Header) (*jobs.Header, error) { return cell.applyChange(v, h, change) })
 }
 
-// applyChange calls change, and returns the header that it has made of h.
+// applyChange calls change for v, and returns h with the jobs and messages that change has added or removed.
 func (c *stateCell[T]) applyChange(v *T, h *jobs.Header, change Change[T]) (*jobs.Header, error) {
 	key := &Key{activation: c.activation, handlers: c.state.handlers, canSend: c.kind.canSend, header: h}
 	key.reset = func() { *v = c.state.deleted(c.activation.Identity, *v) }
@@ -46,22 +50,24 @@ func (c *stateCell[T]) applyChange(v *T, h *jobs.Header, change Change[T]) (*job
 type Job[T, A any] struct {
 	// Key is the key of the job's identity.
 	Key string
-	// Value is a copy of the key's value when the attempt began.
+	// Value is a copy of the key's value from when the attempt began.
 	Value T
-	// Args are those of [JobOptions].
+	// Args are the [JobOptions.Args] with which the job was scheduled.
 	Args A
-	// Token is the same in each attempt, and differs between jobs. Use it as an idempotency key.
+	// Token is the same in each attempt of a job, and differs between jobs. Pass it to other services as an
+	// idempotency key.
 	Token string
-	// Attempt counts from 1. An attempt that a move or a crash has ended may count too.
+	// Attempt counts from 1. An attempt that was interrupted by a move or a crash may count too.
 	Attempt int
 
 	update func(context.Context, Change[T]) (T, error)
 }
 
-// Update stores a change while the job runs, such as its progress, and returns the new value. It has the
-// errors of [State.Change] and [Activation.Do], and [ErrJobCanceled].
+// Update stores a change while the job is running, such as its progress, and returns the new value. It
+// returns the errors of [State.Change] and [Activation.Do], and [ErrJobCanceled].
 func (j *Job[T, A]) Update(ctx context.Context, change Change[T]) (T, error) {
-	if j.update == nil { // an application's test has made j
+	// An application's unit test may construct a Job directly, to call its handler.
+	if j.update == nil {
 		return j.Value, fmt.Errorf("%w: no member runs this Job", ErrInvalid)
 	}
 	return j.update(ctx, change)
@@ -73,20 +79,22 @@ type Message[A any] struct {
 	Args A
 }
 
-// HandleJob registers a job for [Key.Schedule]. A stored job runs on its key's owner, at or after its
-// time, until one result is committed together with its removal, unless it is canceled first. Its side
-// effects can repeat.
+// HandleJob registers the handler for the jobs that [Key.Schedule] adds under a name. A stored job runs on
+// its key's owner, at or after its time. Unless it is canceled, it is attempted until one result has been
+// stored, in the same write that removes the job. So its result is stored once, but its side effects can
+// repeat.
 //
-// handle takes no turn, so it may be slow, and runs beside the key's requests and other jobs. ctx is
-// canceled if the job is canceled, or if its key begins to stop, also through [Activation.Stop].
-// [Member.Leave] first gives it 9.5s.
+// handle takes no turn, so it may be slow. It runs concurrently with the key's requests and other jobs. ctx
+// is canceled if the job is canceled, or if its key begins to stop for any reason, including
+// [Activation.Stop]. Before [Member.Leave] stops the keys, it waits up to 9.5s for running jobs.
 //
-// The result is a change, or nil. If its write fails, the process calls that change again, but not handle.
-// After an error or a panic of either, the job is retried, with a delay that doubles from a second to an
-// hour. It is never discarded: to give up, check [Job.Attempt], and return a change.
+// handle returns its result as a change, or nil. If the write of that change fails, the next attempt in the
+// same process calls only the change again, and not handle. If handle or the change returns an error or
+// panics, the job is retried, with a delay that doubles from a second to an hour. A failing job is never
+// discarded. To give up, check [Job.Attempt], and return a change instead of an error.
 //
-// Like [State.EnableJobs], call HandleJob before the member joins. [Client.Join] returns [ErrInvalid]
-// if the name is registered twice, or exceeds 64 bytes.
+// Call HandleJob before the member joins. It calls [State.EnableJobs]. [Client.Join] returns [ErrInvalid] if
+// the name is registered twice, or exceeds 64 bytes.
 func HandleJob[T, A any](s *State[T], name string, handle func(ctx context.Context, job *Job[T, A]) (Change[T], error)) {
 	s.EnableJobs()
 	s.handlers.checkNew("job", name, handle == nil, s.handlers.jobs[name] != nil)
@@ -105,13 +113,15 @@ func HandleJob[T, A any](s *State[T], name string, handle func(ctx context.Conte
 	}
 }
 
-// HandleMessage registers a message that the State's keys receive. handle is a [Change], and exactly one
-// of its calls for a message is stored. A service.Service must run the member.
+// HandleMessage registers the handler for the messages that the State's keys receive under a name. handle
+// changes the receiver's value, like a [Change]. It may be called several times for one message, but exactly
+// one of those calls is stored. A service.Service must run the member.
 //
-// After an error or a panic, the message is retried like a job, and its sender's later messages to this key
-// wait. So refuse a message by sending a reply, and not with an error.
+// If handle returns an error or panics, the message is retried like a job until it succeeds, and the sender's
+// later messages to this key wait behind it. So do not return an error to say no. If a balance is too low,
+// for example, return nil, and send a message back.
 //
-// HandleMessage has the rules of [HandleJob] for its name, and for when to call it.
+// The rules of [HandleJob] for the name, and for when to call it, also apply to HandleMessage.
 func HandleMessage[T, A any](s *State[T], name string, handle func(v *T, key *Key, m Message[A]) error) {
 	s.EnableJobs()
 	s.handlers.checkNew("message", name, handle == nil, s.handlers.messages[name] != nil)
@@ -124,19 +134,23 @@ func HandleMessage[T, A any](s *State[T], name string, handle func(v *T, key *Ke
 	}
 }
 
-// EnableJobs lets the State send messages, and load the rows that have jobs or have received a message. It
-// keeps the jobs whose names it lacks. Without it, such a row fails to load. So a release that calls only
-// EnableJobs is a safe target for a rollback. [HandleJob] and [HandleMessage] call it.
+// EnableJobs lets the State send messages, and load rows that have jobs or have received a message. Without
+// EnableJobs, such a row fails to load, because the next write would erase its jobs. [HandleJob] and
+// [HandleMessage] call EnableJobs.
 //
-// Call it before the member joins. The Store must be that of package sqlstate, or a wrapper that passes
-// on each call with its context.
+// A State keeps the stored jobs for whose names it has no handler. So deploy a release that calls only
+// EnableJobs before your first release with jobs: you can then roll back to it.
+//
+// Call EnableJobs before the member joins. The Store must be that of package sqlstate, or a wrapper that
+// passes on each call with its context.
 func (s *State[T]) EnableJobs() {
 	if s.handlers == nil {
 		s.handlers = &jobHandlers{jobs: map[string]*jobHandler{}, messages: map[string]any{}}
 	}
 }
 
-// jobHandlers has the jobs and messages of a State, by name. It lacks the State's type, because [Key] does.
+// jobHandlers has the handlers of a State's jobs and messages, by name. [Key] uses it and has no type
+// parameter, so the handlers are stored as any, and get their type back when they are called.
 type jobHandlers struct {
 	jobs     map[string]*jobHandler
 	messages map[string]any // of messageFunc
@@ -153,6 +167,8 @@ type (
 	messageFunc[T any] = func(*T, *Key, Message[json.RawMessage]) error
 )
 
+// checkNew records the error of an invalid registration. HandleJob and HandleMessage return no error, so Join
+// reports it.
 func (h *jobHandlers) checkNew(what, name string, isNil, isTaken bool) {
 	switch err := checkJobName(name); {
 	case h.err != nil:
@@ -165,7 +181,7 @@ func (h *jobHandlers) checkNew(what, name string, isNil, isTaken bool) {
 	}
 }
 
-// job returns the handler for a name, or nil.
+// job returns the handler for a name, or nil if there is none. h may be nil.
 func (h *jobHandlers) job(name string) *jobHandler {
 	if h == nil {
 		return nil

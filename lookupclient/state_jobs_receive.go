@@ -9,8 +9,10 @@ import (
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
 )
 
-// This file is the receiver's side of messages. [jobs.Header.Receive] has the rules for receipts.
+// This file applies the messages that a key receives. [jobs.Header.Receive] decides which of them are new.
 
+// receive stores the changes and the receipts of a delivery, as one change of a batch. The ack is valid only
+// if the error is nil.
 func (c *stateCell[T]) receive(ctx context.Context, d jobs.Delivery) (ack jobs.Ack, err error) {
 	_, err = c.state.batch(ctx, c.activation, func(v *T, h *jobs.Header) (*jobs.Header, error) {
 		h, ack = h.Receive(d, func(h *jobs.Header, message jobs.Entry) (*jobs.Header, error) {
@@ -25,8 +27,8 @@ func (c *stateCell[T]) receive(ctx context.Context, d jobs.Delivery) (ack jobs.A
 	return ack, err
 }
 
-// applyMessage returns the value and the header after one message. It changes a copy, because the earlier
-// messages of the delivery are stored even if this one fails.
+// applyMessage returns the value and the header after one message. It changes a copy of the value, because
+// the earlier messages of the delivery are stored even if this message fails halfway.
 func (j *keyJobs[T]) applyMessage(before T, h *jobs.Header, d jobs.Delivery, message jobs.Entry) (v T, _ *jobs.Header, _ error) {
 	state := j.cell.state
 	handle, isKnown := state.handlers.messages[message.Name].(messageFunc[T])
@@ -40,7 +42,8 @@ func (j *keyJobs[T]) applyMessage(before T, h *jobs.Header, d jobs.Delivery, mes
 	if err != nil {
 		return v, h, err
 	}
-	// As in a batch, the next message gets what a write would keep, and a value that cannot be stored fails alone.
+	// The messages of a delivery share one write. As in a batch, the next message must see the value that a
+	// write would have kept. A value that cannot be stored must fail only this message, and not that write.
 	err = j.callJobCode(func() error {
 		stored, _, err := state.store().Preview(v)
 		if err == nil {

@@ -10,13 +10,18 @@ import (
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 )
 
-// This file stores the header of an activation's row, and keeps the alarm and the runner in step with it.
+// This file stores the header of an activation's row, and keeps the key's alarm and the runner in step with
+// that header.
 //
-// Invariant: a stored entry has an alarm. The alarm precedes the write, in the same turn. Only a later turn
-// postpones or ends it, by the stored header. After a write with an unknown outcome there is no later turn,
-// and the next activation's claim stops that write.
+// If a key's owner crashes, only the alarm makes the cluster activate the key again. So every stored job and
+// message must have an alarm. Three rules ensure that:
+//
+//  1. The alarm is set before the write that adds the entry, in the same turn.
+//  2. Only a later turn postpones or ends the alarm, and it decides by the stored header.
+//  3. After a write with an unknown outcome, the activation stops, so it has no later turn. The claim of the
+//     next activation then keeps that write from being applied late.
 
-// keyJobs is the part of a stateCell for a State with jobs. It implements [jobs.Row].
+// keyJobs is the part of a stateCell that only a State with jobs has. It implements [jobs.Row].
 type keyJobs[T any] struct {
 	cell    *stateCell[T]
 	binding *jobhook.Binding // the row that has the header
@@ -24,7 +29,7 @@ type keyJobs[T any] struct {
 	queue   *jobs.Queue // nil until there is an entry; only the load and the writes use it
 }
 
-// storedHeader returns nil for a State without jobs.
+// storedHeader returns the header of the last load or successful write, or nil for a State without jobs.
 func (c *stateCell[T]) storedHeader() *jobs.Header {
 	if c.jobs == nil {
 		return nil
@@ -32,7 +37,8 @@ func (c *stateCell[T]) storedHeader() *jobs.Header {
 	return c.jobs.stored.Load()
 }
 
-// loadJobs keeps the header that a claim has read, and starts its entries that are due.
+// loadJobs keeps the header that a claim has read, and reports its entries to the runner, which starts those
+// that are due.
 func (c *stateCell[T]) loadJobs(claim *jobhook.Call) error {
 	a := c.activation
 	binding, text, err := claim.Bind(c.state.table, a.Identity)
@@ -51,7 +57,8 @@ func (c *stateCell[T]) loadJobs(claim *jobhook.Call) error {
 	return nil
 }
 
-// prepareWrite sets the alarm for the next header. It returns the function to call once that is stored.
+// prepareWrite sets the alarm that the next header needs, and so must precede its write. It returns the
+// function to call once that header is stored.
 func (j *keyJobs[T]) prepareWrite(ctx context.Context, next *jobs.Header) (onStored func(), _ error) {
 	change := j.stored.Load().ChangeTo(next)
 	if change.AlarmMs != 0 {
@@ -62,7 +69,7 @@ func (j *keyJobs[T]) prepareWrite(ctx context.Context, next *jobs.Header) (onSto
 	return func() { j.record(next, change.Report) }, nil
 }
 
-// record makes h the stored header, and tells the runner.
+// record makes h the stored header, and reports its difference from the previous header to the runner.
 func (j *keyJobs[T]) record(h *jobs.Header, report jobs.Report) {
 	j.stored.Store(h.AsStored())
 	if isUnchanged := len(report.Put) == 0 && len(report.Removed) == 0; isUnchanged {
@@ -80,7 +87,8 @@ func (j *keyJobs[T]) record(h *jobs.Header, report jobs.Report) {
 func (c *stateCell[T]) jobsAlarm() (time.Time, error) {
 	h := c.storedHeader()
 	switch {
-	case h != nil && c.value.Load() == nil: // the failed write may still add an entry
+	// A write has failed. It may still be applied and add an entry, so the alarm must stay as it is.
+	case h != nil && c.value.Load() == nil:
 		return time.Time{}, errStateUnknown
 	case !h.HasEntries():
 		return time.Time{}, nil
@@ -97,7 +105,8 @@ func (j *keyJobs[T]) Amend(ctx context.Context, amendments []jobs.Amendment) err
 	return err
 }
 
-// store takes a turn for an edit, which shares its write with the key's other changes.
+// store waits for a turn, and stores an edit. The edit shares its write with the key's other changes, as in
+// State.Batch.
 func (j *keyJobs[T]) store(ctx context.Context, edit rowEdit[T]) (v T, err error) {
 	err = j.cell.host.takeTurn(ctx, func(ctx context.Context, turn *heldTurn) (err error) {
 		v, err = j.cell.runInBatch(ctx, turn, edit)

@@ -13,14 +13,15 @@ import (
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
 )
 
-// This file makes one attempt of a job: it calls the handler, and commits the result.
+// This file makes one attempt of a job: it calls the job's handler, and commits the handler's result.
 
 var errJobNoReturn = errors.New("the job's handler has ended its goroutine")
 
 // Run implements [jobs.Row].
 func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err error) {
 	ctx, end := context.WithCancelCause(ctx)
-	defer end(ErrJobCanceled) // a goroutine that the handler has left behind must not write
+	// The handler may leave a goroutine behind, which must not change the value after this attempt.
+	defer end(ErrJobCanceled)
 	entry := j.stored.Load().Find(token)
 	if entry == nil {
 		return nil
@@ -36,14 +37,16 @@ func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err er
 	err = j.commitResult(ctx, token, result)
 	if err == nil || errors.As(err, new(*jobs.HandlerError)) {
 		kept.remove(token)
-	} else if !isKept { // the handler's work may be costly, and only the write has failed
+	} else if !isKept {
+		// Only the write has failed, so the next attempt need not repeat the handler's work, which may be costly.
 		kept.add(token, result)
 	}
 	return err
 }
 
-// awaitHandler returns the result of a job's handler. It does not wait for one that ignores ctx, because that
-// would hold up the key's move.
+// awaitHandler calls a job's handler on a new goroutine, and returns its result. Once ctx is done,
+// awaitHandler returns without the handler, because a handler that ignores ctx would otherwise delay the
+// key's move.
 func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *jobs.Entry, attempt int) (Change[T], error) {
 	a := j.cell.activation
 	value, err := j.cell.state.Get(a)
@@ -52,7 +55,8 @@ func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *jobs.Entry, attemp
 	}
 	job := Job[T, json.RawMessage]{Key: a.Identity.Key, Args: entry.Args, Token: entry.Token, Attempt: attempt}
 	job.Value = deepcopy.Of(value)
-	// Job.Update ends with the handler. Inside the result, it would wait for the result's own turn.
+	// Job.Update must fail once the handler has returned. If the handler's result called it, the call would
+	// wait for the turn that the result itself holds.
 	handling, endHandling := context.WithCancel(ctx)
 	defer endHandling()
 	job.update = func(callCtx context.Context, change Change[T]) (T, error) {
@@ -74,13 +78,16 @@ func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *jobs.Entry, attemp
 	case err = <-returned:
 	case <-ctx.Done():
 	}
-	if ctx.Err() != nil { // a result may then only say that the work was interrupted
+	// If the attempt was canceled, the handler's result may only record that interruption, so it is not
+	// stored.
+	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
 	return result, err
 }
 
-// updateFor implements [Job.Update] for the attempt that has the context attempt.
+// updateFor implements [Job.Update]. ctx is the context of that call, and attempt is done once the job's
+// handler has returned or was canceled.
 func (j *keyJobs[T]) updateFor(ctx, attempt context.Context, token string, change Change[T]) (zero T, _ error) {
 	if attempt.Err() != nil {
 		return zero, ErrJobCanceled
@@ -94,14 +101,17 @@ func (j *keyJobs[T]) updateFor(ctx, attempt context.Context, token string, chang
 	if failure, ok := errors.AsType[*jobs.HandlerError](err); ok {
 		return zero, failure.Err
 	}
-	return deepcopy.Of(v), err // the job reads it beside the key's turns
+	// The job gets a copy, because it uses the value concurrently with the key's turns.
+	return deepcopy.Of(v), err
 }
 
-// errTokenGone ends the commit of a job that is no longer in its row.
+// errTokenGone ends the commit of a result whose job was canceled, replaced or deleted in the meantime.
 var errTokenGone = errors.New("the row lacks the job's token")
 
-// commitResult stores a result together with the removal of its job. The token decides, inside the write,
-// because the context of a canceled job may be canceled too late.
+// commitResult stores a job's result, in the same write that removes the job.
+//
+// A request may cancel the job in the same batch, before the job's context is canceled. So the context cannot
+// decide whether the result still counts. Instead, commitResult looks for the job's token inside the change.
 func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Change[T]) error {
 	var changed *T
 	_, err := j.store(ctx, func(v *T, h *jobs.Header) (*jobs.Header, error) {
@@ -120,7 +130,8 @@ func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Chan
 		return nil
 	}
 	if errors.Is(err, ErrNotWritten) && changed != nil {
-		// A value that the store cannot encode is the job's fault. Keeping that result would never end the job.
+		// If the store cannot encode the value, the result itself is at fault, and not the database. Run must
+		// then discard the result, or every attempt would fail to commit the same result again.
 		if invalid := j.checkStorable(*changed); invalid != nil {
 			return invalid
 		}
@@ -128,7 +139,8 @@ func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Chan
 	return err
 }
 
-// checkStorable returns a [*jobs.HandlerError] if the store refuses a value, whatever its database does.
+// checkStorable returns a [*jobs.HandlerError] if the store rejects a value before any I/O, as when it cannot
+// encode the value.
 func (j *keyJobs[T]) checkStorable(v T) error {
 	return j.callJobCode(func() error {
 		_, _, err := j.cell.state.store().Preview(v)
@@ -136,7 +148,8 @@ func (j *keyJobs[T]) checkStorable(v T) error {
 	})
 }
 
-// applyJobChange is State.applyChange for a change whose failure is that of a job or a message.
+// applyJobChange is stateCell.applyChange for the change of a job or a message. It returns an error or a
+// panic of that change as a [*jobs.HandlerError].
 func (j *keyJobs[T]) applyJobChange(v *T, h *jobs.Header, change Change[T]) (next *jobs.Header, err error) {
 	err = j.callJobCode(func() (err error) {
 		next, err = j.cell.applyChange(v, h, change)
@@ -145,8 +158,9 @@ func (j *keyJobs[T]) applyJobChange(v *T, h *jobs.Header, change Change[T]) (nex
 	return next, err
 }
 
-// callJobCode calls the application's code, and returns its error or panic as a [*jobs.HandlerError]. A panic
-// need not stop the activation, because that code has only copies.
+// callJobCode calls the application's code, and returns its error or panic as a [*jobs.HandlerError]. Unlike
+// the panic of a request's handler, this panic does not stop the activation, because the code has changed
+// only copies of the value.
 func (j *keyJobs[T]) callJobCode(f func() error) (err error) {
 	defer func() {
 		if value := recover(); value != nil {
@@ -162,11 +176,12 @@ func (j *keyJobs[T]) callJobCode(f func() error) (err error) {
 	return f()
 }
 
-// keptResultTime is how long a result whose commit has failed spares its job another call of the handler.
+// keptResultTime is how long the result of a job is kept after its commit has failed.
 const keptResultTime = 10 * time.Minute
 
-// keptResults has the results whose commit has failed, by token. They outlast their activations, because a
-// write with an unknown outcome stops those.
+// keptResults has the results of jobs whose commit has failed, by token. The next attempt of such a job only
+// repeats the commit, and does not call the handler again. The results belong to the kind and not to an
+// activation, because a write with an unknown outcome stops the activation.
 type keptResults struct{ byToken sync.Map }
 
 func (k *keptResults) add(token string, result any) {
@@ -174,7 +189,7 @@ func (k *keptResults) add(token string, result any) {
 	time.AfterFunc(keptResultTime, func() { k.remove(token) })
 }
 
-// get returns nil if there is no result.
+// get returns the result for a token, or nil. The result is a Change of the State's type.
 func (k *keptResults) get(token string) any {
 	result, _ := k.byToken.Load(token)
 	return result

@@ -19,14 +19,15 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// ErrNoService means that a change has called [Key.Send] in a member that no service.Service runs. Nothing
-// could deliver the message.
+// ErrNoService means that a change has called [Key.Send] in a member that no service.Service runs. Only a
+// service can deliver messages.
 var ErrNoService = errors.New("messages need a service.Service")
 
-// Key is the identity that a [Change] changes. What its methods do is stored in the same write as the
-// value, or not at all. They panic after the change has returned.
+// Key lets a [Change] schedule and cancel the jobs of its identity, and send messages. The effects of its
+// methods are stored in the same write as the value, or not at all. So a Key is valid only during its change,
+// and its methods panic afterwards.
 //
-// An error of Schedule or Send fails the whole change, even if the change ignores it.
+// If Schedule or Send returns an error, the whole change fails, even if the change ignores that error.
 type Key struct {
 	activation *Activation
 	handlers   *jobHandlers // nil for a State without jobs
@@ -39,20 +40,21 @@ type Key struct {
 
 // JobOptions are the settings of [Key.Schedule]. All are optional.
 type JobOptions struct {
-	// ID names the job for [Key.Cancel], in up to 512 bytes. The job replaces an earlier one with that ID,
-	// even if that is running.
+	// ID names the job for [Key.Cancel], in up to 512 bytes. If the key already has a job with that ID, the
+	// new job replaces it, even if it is running.
 	ID string
 	// At is the earliest time at which the job runs. Default: now.
 	At time.Time
-	// Args becomes [Job.Args], through up to 64 KiB of JSON.
+	// Args is stored as up to 64 KiB of JSON, and is decoded into [Job.Args].
 	Args any
 }
 
 // Identity returns the key's identity.
 func (k *Key) Identity() placement.Identity { return k.activation.Identity }
 
-// Schedule adds a job that [HandleJob] has registered. It returns [ErrInvalid] for another name or invalid
-// options, and [ErrLimit] if the arguments are too large, or the key's jobs and messages exceed 1 MiB.
+// Schedule adds a job whose name [HandleJob] has registered. It returns [ErrInvalid] for any other name, and
+// for invalid options. It returns [ErrLimit] if the arguments are too large, or if the key's jobs and
+// messages would exceed 1 MiB.
 func (k *Key) Schedule(name string, options JobOptions) error {
 	k.checkOpen()
 	return k.record("schedule", name, k.schedule(name, options))
@@ -75,14 +77,15 @@ func (k *Key) schedule(name string, options JobOptions) (err error) {
 	if job.Args, err = encodeArgs(options.Args); err != nil {
 		return err
 	}
-	if err := handler.checkArgs(job.Args); err != nil { // or each attempt would fail
+	// If the handler cannot decode the arguments, every attempt would fail. So the caller gets the error now.
+	if err := handler.checkArgs(job.Args); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	k.Cancel(options.ID)
 	return k.add(job)
 }
 
-// Cancel removes the job with an ID, if there is one. If that is running, its context is canceled, and
+// Cancel removes the job with an ID, if there is one. If that job is running, its context is canceled, and
 // its result is not stored.
 func (k *Key) Cancel(id string) {
 	k.checkOpen()
@@ -91,9 +94,11 @@ func (k *Key) Cancel(id string) {
 	}
 }
 
-// Send adds a message for an identity, whose State handles that name with [HandleMessage], or does the
-// same in another language. The message changes its receiver exactly once, after the earlier messages from
-// this key to that receiver. Send has the errors of [Key.Schedule], and [ErrNoService].
+// Send adds a message for another identity, or for the key itself. The receiver's State must handle that
+// name, with [HandleMessage] or its counterpart in another language. The message changes its receiver exactly
+// once, after the earlier messages from this key to that receiver.
+//
+// Send returns the errors of [Key.Schedule], and [ErrNoService].
 func (k *Key) Send(to placement.Identity, name string, args any) error {
 	k.checkOpen()
 	return k.record("send", name, k.send(to, name, args))
@@ -117,8 +122,8 @@ func (k *Key) send(to placement.Identity, name string, args any) error {
 	return k.add(jobs.Entry{Name: name, To: to.String(), At: now, Stamp: now, Args: text})
 }
 
-// Delete does what [State.Delete] does: the value becomes zero at once, and the key's jobs are canceled.
-// Its messages still arrive.
+// Delete has the effect of [State.Delete]: the change's value becomes zero immediately, and the key's jobs
+// are canceled. The messages that the key has sent still arrive.
 func (k *Key) Delete() {
 	k.checkOpen()
 	k.reset()
@@ -135,7 +140,8 @@ func (k *Key) add(e jobs.Entry) error {
 	return nil
 }
 
-// record makes an error fail the change. Otherwise a debit could be stored without its message.
+// record remembers the first error, so that the change fails even if it ignores that error. Otherwise a debit
+// could be stored without the message that credits the other account.
 func (k *Key) record(operation, name string, err error) error {
 	if err != nil {
 		err = fmt.Errorf("%v: %s %.80q: %w", k.Identity(), operation, name, err)
@@ -172,7 +178,9 @@ func encodeArgs(args any) (json.RawMessage, error) {
 		return nil, fmt.Errorf("%w: the arguments: %w", ErrInvalid, err)
 	case len(text) > jobs.ArgsBytesMax:
 		return nil, fmt.Errorf("%w: the arguments have %d bytes of JSON, at most %d are allowed", ErrLimit, len(text), jobs.ArgsBytesMax)
-	case !utf8.Valid(text): // from a json.RawMessage; the database would reject the whole batch
+	// A json.RawMessage can contain invalid UTF-8. The database would then reject the write of the whole
+	// batch.
+	case !utf8.Valid(text):
 		return nil, fmt.Errorf("%w: the JSON of the arguments is not UTF-8", ErrInvalid)
 	case string(text) == "{}" && hasOnlyUnexportedFields(reflect.TypeOf(args)):
 		return nil, fmt.Errorf("%w: the arguments' type %T has no exported field, so JSON would store nothing", ErrInvalid, args)
@@ -188,7 +196,7 @@ func hasOnlyUnexportedFields(t reflect.Type) bool {
 	return hasFields && !slices.ContainsFunc(reflect.VisibleFields(t), reflect.StructField.IsExported)
 }
 
-// decodeArgs returns the zero value if there are no arguments.
+// decodeArgs decodes the arguments of a job or a message. It returns the zero value if there are none.
 func decodeArgs[A any](text json.RawMessage) (args A, _ error) {
 	if len(text) == 0 {
 		return args, nil

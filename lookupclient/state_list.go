@@ -15,26 +15,27 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file reads the rows of a State without their owners.
+// This file reads the rows of a State directly from the database, without asking their owners.
 
 // sweepConcurrency is how many identities [State.Sweep] activates at a time.
 const sweepConcurrency = 32
 
-// StoredKey is an item of [State.List].
+// StoredKey is the stored value of one key, with its jobs and pending messages. It is an item of
+// [State.List].
 type StoredKey[T any] struct {
 	Key   string
 	Value T
 	Jobs  []StoredJob
 }
 
-// StoredJob is a job that waits or runs, or a message that has yet to arrive.
+// StoredJob is a job that is waiting or running, or a message that has not yet arrived.
 type StoredJob struct {
 	Name, ID string
 	// To is the receiver of a message, and zero for a job.
 	To placement.Identity
 	// At is the time of the next attempt.
 	At time.Time
-	// Attempts counts the recorded attempts, and Error is the beginning of the last failure.
+	// Attempts counts the recorded attempts. Error is the beginning of the error text of the last failed one.
 	Attempts int
 	Error    string
 }
@@ -42,8 +43,8 @@ type StoredJob struct {
 // List yields the keys of a kind that have a value, a job or a pending message, in the order of their bytes.
 // It reads one row at a time from the database, and activates nothing, so any process may call it.
 //
-// A row that cannot be decoded is yielded with its Key and an error. Any other error is the last item.
-// That is [ErrInvalid] unless package sqlstate has returned s.
+// If a row cannot be decoded, List yields its Key with an error, and continues. Any other error is the last
+// item. List fails with [ErrInvalid] if s does not come from package sqlstate.
 func (s *State[T]) List(ctx context.Context, kind string) iter.Seq2[StoredKey[T], error] {
 	return func(yield func(StoredKey[T], error) bool) {
 		err := s.visitRows(ctx, kind, false, func(row *jobhook.Row[T]) bool {
@@ -68,7 +69,8 @@ func (s *State[T]) storedKeyOf(kind string, row *jobhook.Row[T]) (StoredKey[T], 
 		s.Prepare(id, &item.Value)
 	}
 	for _, e := range h.Entries() {
-		if !e.Sent { // otherwise it has arrived, and only its receipt is left
+		// A sent message has arrived. Its entry stays only until the receiver has forgotten the receipt.
+		if !e.Sent {
 			job := StoredJob{Name: e.Name, ID: e.ID, To: jobs.IdentityOf(e.To), At: time.UnixMilli(e.At), Attempts: e.Tries, Error: e.Error}
 			item.Jobs = append(item.Jobs, job)
 		}
@@ -76,13 +78,15 @@ func (s *State[T]) storedKeyOf(kind string, row *jobhook.Row[T]) (StoredKey[T], 
 	return item, nil
 }
 
-// Sweep activates each key of a kind that has a job or a message, and returns how many there are. Call it
-// after a restore of berth or of the database, once the service runs. A restore can lose the alarm that
-// wakes a key for its jobs, and the owner sets that alarm again when it loads the key.
+// Sweep activates each key of a kind that has a job or a message, and returns the number of keys that it has
+// activated. Call it after a restore of berth or of the database, once the service is running. A restore can
+// lose the alarm that wakes a key for its jobs, and an owner sets that alarm again when it loads the key.
 //
-// The keys stay active until [Kind.IdleTimeout]. A key that fails does not stop the others, and Sweep
-// then returns the first error. It is safe to repeat. The error is [ErrInvalid] unless package sqlstate has
-// returned s, or if the kind settles on placement, where only a request activates a key.
+// The keys stay active until [Kind.IdleTimeout]. If a key fails to activate, Sweep continues with the others,
+// and then returns the first error. It is safe to repeat.
+//
+// Sweep returns [ErrInvalid] if s does not come from package sqlstate. It also does if the kind settles on
+// placement, because only a request activates a key of such a kind.
 func (s *State[T]) Sweep(ctx context.Context, client *Client, kind string) (activated int, _ error) {
 	info, _, err := client.Kind(ctx, kind)
 	if err != nil {
@@ -112,7 +116,8 @@ func (s *State[T]) Sweep(ctx context.Context, client *Client, kind string) (acti
 	return int(placed.Load()), err
 }
 
-// visitRows calls visit for the rows of a kind, until that returns false.
+// visitRows calls visit for each row of a kind, until visit returns false. With needsHeader, it visits only
+// the rows that have a header, and decodes no value.
 func (s *State[T]) visitRows(ctx context.Context, kind string, needsHeader bool, visit func(*jobhook.Row[T]) bool) error {
 	if err := placement.ValidateKind(kind); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)

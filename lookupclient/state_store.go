@@ -19,17 +19,19 @@ import (
 type Store[T any] interface {
 	// Claim follows the rules of [State.Claim].
 	Claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (T, error)
-	// Write follows the rules of [State.Write]. It also returns the value that Claim would now return,
-	// which the State keeps, so that a move changes nothing.
+	// Write follows the rules of [State.Write]. It also returns the value that Claim would now return. The
+	// State keeps that value instead of v, so that this owner and the next have the same one.
 	Write(ctx context.Context, id placement.Identity, epoch placement.Epoch, v T) (stored T, err error)
-	// Preview returns what Write would return for v, and its size in bytes, without any I/O.
-	// [State.Batch] calls it between two changes. After an error, that change gets its own write.
+	// Preview returns what Write would return for v, and the stored size in bytes, without any I/O.
+	// [State.Batch] calls Preview between two changes, so that the second sees what a write would have left.
+	// If Preview fails, the change that has produced v gets a write of its own.
 	Preview(v T) (stored T, size int, err error)
-	// ID identifies the stored data, or is empty. A copy of that data has the same ID. It is a label's value,
-	// and [Client.Join] fails if the other members of a kind have another.
+	// ID identifies the stored data, or is empty. A copy of that data has the same ID. A member announces the
+	// ID as the value of a label, and [Client.Join] fails if the other members of a kind have another ID,
+	// because they would then use different databases.
 	ID() string
-	// Check returns an error if this process has lost the storage. It is the default health check of a
-	// service, which calls it once a second.
+	// Check returns an error if this process can no longer reach the storage. It is the default health check
+	// of a service, which calls it once a second.
 	Check(ctx context.Context) error
 }
 
@@ -52,7 +54,7 @@ func (s *State[T]) validate() error {
 	return nil
 }
 
-// store returns the Store of a valid State.
+// store returns the Store of a valid State, or an adapter for its Claim and Write.
 func (s *State[T]) store() Store[T] {
 	if s.Store != nil {
 		return s.Store
@@ -71,7 +73,8 @@ func (s *State[T]) storeCheck() func(context.Context) error {
 	return s.Store.Check
 }
 
-// funcStore is the Store of a State that has Claim and Write. Those store a value as it is.
+// funcStore is the Store of a State that has the functions Claim and Write. It assumes that Write stores the
+// whole value.
 type funcStore[T any] struct{ state *State[T] }
 
 func (f funcStore[T]) Claim(ctx context.Context, id placement.Identity, epoch placement.Epoch) (T, error) {
@@ -88,9 +91,11 @@ func (funcStore[T]) ID() string { return "" }
 
 func (funcStore[T]) Check(context.Context) error { return nil }
 
-// valueToKeep returns the value after a write or a preview of written, which the store holds as stored.
+// valueToKeep returns the value that stays in memory after a write or a preview. written is the result of the
+// change, and stored is what the Store has returned for it, which may lack data such as unexported fields.
 func (s *State[T]) valueToKeep(a *Activation, written, stored T) T {
-	// No store can return a function, and without Prepare nothing would set it again.
+	// No store can return a function. So if the value contains one, and there is no Prepare to set it again,
+	// the stored value would be unusable.
 	if s.KeepWritten || (s.Prepare == nil && roundtrip.HoldsFunction(written)) {
 		stored = written
 	}
@@ -100,7 +105,8 @@ func (s *State[T]) valueToKeep(a *Activation, written, stored T) T {
 	return stored
 }
 
-// warnOfDroppedData logs what written has and kept lacks, once for each kind.
+// warnOfDroppedData logs a warning if a write has dropped data: written contains it, and kept does not. The
+// comparison is costly, so it ends with the first warning for the kind.
 func (c *stateCell[T]) warnOfDroppedData(written, kept T) {
 	keepsAll := c.state.Store == nil || c.state.KeepWritten
 	if keepsAll || c.kind.warnedOfDroppedData.Load() {

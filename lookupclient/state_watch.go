@@ -6,16 +6,18 @@ import (
 	"reflect"
 )
 
-// Watch yields the current value, and then the latest after each change. A slow loop skips values. Use it
-// to stream the value, or to wait for the result of a job or the reply to a message. Do not modify what a
-// value refers to.
+// Watch yields the current value, and then the latest value after each change. If the loop is slower than the
+// changes, it skips values. Use Watch to stream the value to a client, or to wait for the result of a job or
+// the reply to a message. Do not modify what a value refers to.
 //
-// The last item has an error: one that wraps [ErrGone] once the activation begins to stop, or the cause of
-// ctx. The handler should then return, because the stop waits for it.
+// Unless the loop ends first, the last item has an error. That error wraps [ErrGone] once the activation
+// begins to stop, and is otherwise the cause of ctx. The handler should then return, because a stop waits for
+// it.
 //
-// Pass the context of a handler or a subscriber: with any other, the error is [ErrInvalid]. A handler
-// gives up its turn for the loop, and has a new one afterwards. Inside the loop it is a subscriber: it has
-// no [Kind.HandlerTimeout], and may change the value only inside [Activation.Do].
+// Pass the context of a handler or a subscriber. With any other context, the error is [ErrInvalid]. A handler
+// gives up its turn during the loop, so that other requests can change the value, and gets a new turn
+// afterwards. Inside the loop, the handler counts as a subscriber: it has no [Kind.HandlerTimeout], and may
+// change the value only inside [Activation.Do].
 func (s *State[T]) Watch(ctx context.Context, a *Activation) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		if err := s.watch(ctx, a, func(v T) bool { return yield(v, nil) }); err != nil {
@@ -49,7 +51,8 @@ func (s *State[T]) watch(ctx context.Context, a *Activation, yield func(T) bool)
 	})
 }
 
-// nextWrite returns a channel that is closed after the next write.
+// nextWrite returns a channel that is closed after the next write. All watchers share that channel, and a
+// write without watchers needs none.
 func (c *stateCell[T]) nextWrite() <-chan struct{} {
 	for {
 		if written := c.written.Load(); written != nil {

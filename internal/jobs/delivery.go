@@ -10,44 +10,58 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file is the sender's side of messages.
+// This file is the sender's side of messages. A message changes its receiver exactly once, although a
+// delivery can be lost, repeated or late:
 //
-// The receiver stores a receipt with a message's change. Once the sender has stored that the message is
-// sent, it has the receiver forget that receipt. A frozen earlier owner may still hold a copy of the
-// message. So the receiver also raises its floor to the message's stamp, and refuses stamps up to its
-// floor. A message that is refused while it is pending gets a higher stamp. No step needs clocks that agree.
+//  1. The receiver stores the message's token as a receipt, in the same write as the message's change. It
+//     skips a message for which it has a receipt.
+//  2. After the receiver's ack, the sender stores that the message is sent.
+//  3. The sender later tells the receiver to forget the receipt, so that receipts do not accumulate.
+//  4. The sender removes the message from its row.
+//
+// A paused earlier owner of the sender may still deliver a copy of the message after step 3. So each message
+// has a stamp, which begins as the time of sending. In step 3, the receiver raises its floor to that stamp,
+// and it refuses all stamps up to its floor. If the floor refuses a message that is still pending, the sender
+// stores a higher stamp and retries. An earlier owner cannot do that, because it can no longer write. No step
+// needs clocks that agree.
 
 const (
 	// deliveryMax limits the messages of one delivery.
 	deliveryMax     = 256
 	deliveryTimeout = 10 * time.Second
-	// drainDeliveryTime is how long a delivery may hold up [Runner.Drain]. If all members are cordoned, its
-	// receiver gets no owner.
+	// drainDeliveryTime is how long a delivery may continue during [Runner.Drain]. If all members are
+	// cordoned, the receiver cannot get an owner, and the delivery would delay the drain for its whole
+	// timeout.
 	drainDeliveryTime = time.Second
-	// forgetDelay keeps a receiver's floor below the stamps of most pending messages.
+	// forgetDelay is how long a receipt stays before the sender has it forgotten. Forgetting raises the
+	// receiver's floor to the message's stamp. After this delay, most messages that are in flight have later
+	// stamps, and so are not refused.
 	forgetDelay = 4 * time.Second
-	// stampLead lifts a new stamp above the floor. It is less than the shortest wait for a forget, so a floor
-	// that a wrong clock has raised grows more slowly than the right clocks.
+	// stampLead is how far the new stamp of a refused message lies above the receiver's floor. A sender whose
+	// clock is ahead can raise that floor into the future, and each refused message then raises it by
+	// stampLead. That is less than the shortest wait before a receipt is forgotten, so the correct clocks
+	// catch up with the floor.
 	stampLead = forgetDelay / 4
 )
 
-// Delivery is a call from a sender's owner to a receiver's.
+// Delivery is a call from the owner of a sender to the owner of a receiver, with one or more messages.
 type Delivery struct {
 	From string `json:"from"` // as kind/key
 	To   string `json:"to"`
-	// IsForget indicates that the receiver has applied these messages, and may drop their receipts.
+	// IsForget indicates that the sender has recorded these messages as sent, so that the receiver may forget
+	// their receipts.
 	IsForget bool    `json:"isForget,omitempty"`
 	Messages []Entry `json:"messages"` // in the sender's order
 }
 
-// Ack is the receiver's reply to a [Delivery]. It follows the receiver's write.
+// Ack is the receiver's reply to a [Delivery]. The receiver sends it only after its write.
 type Ack struct {
-	// Applied counts the messages from the first on that have a stored receipt, or no longer have one
-	// after a forget.
+	// Applied is the number of messages, from the first on, that now have a stored receipt. With
+	// [Delivery.IsForget], it is the number of messages whose receipts are gone.
 	Applied int `json:"applied,omitempty"`
-	// Floor is set if it has refused the next message.
+	// Floor is the receiver's floor, if that is why the receiver has refused the next message.
 	Floor int64 `json:"floor,omitempty"`
-	// Failure is why the next message has failed otherwise.
+	// Failure is the error text, if the next message has failed for another reason.
 	Failure string `json:"failure,omitempty"`
 	// IsHandlerError indicates that the failure is a [HandlerError].
 	IsHandlerError bool `json:"isHandlerError,omitempty"`
@@ -71,7 +85,7 @@ func IdentityOf(text string) placement.Identity {
 
 var errInvalidAck = errors.New("the receiver's reply does not fit the delivery")
 
-// deliver makes one attempt for the first messages of a route.
+// deliver makes one attempt to deliver the messages of a route, or as many of them as fit into a delivery.
 func (q *Queue) deliver(ctx context.Context, messages []Entry) error {
 	d := q.deliveryOf(messages)
 	var ack Ack
@@ -83,7 +97,8 @@ func (q *Queue) deliver(ctx context.Context, messages []Entry) error {
 		return err
 	})
 	if err == nil && !ack.fits(d) {
-		err = errInvalidAck // it would otherwise be repeated without a pause
+		// An ack without progress or an error would make the queue repeat the delivery without any delay.
+		err = errInvalidAck
 	}
 	if err == nil {
 		if err := q.record(ctx, d, ack); err != nil {
@@ -101,27 +116,32 @@ func (q *Queue) deliver(ctx context.Context, messages []Entry) error {
 func (q *Queue) deliveryOf(messages []Entry) Delivery {
 	first := messages[0]
 	batch := slices.Clone(messages[:min(len(messages), deliveryMax)])
-	if first.Sent { // receipts that are nearly due share the call
+	// The first receipt is due to be forgotten. Those that are nearly due join it, which saves calls and
+	// writes.
+	if first.Sent {
 		dueBy := time.Now().Add(forgetDelay / 2).UnixMilli()
 		batch = slices.DeleteFunc(batch, func(m Entry) bool { return m.Token != first.Token && m.At > dueBy })
 	}
 	return Delivery{From: q.id.String(), To: first.To, IsForget: first.Sent, Messages: batch}
 }
 
-// fits reports whether an ack covers all messages of a delivery, or explains where it has stopped.
+// fits reports whether an ack is a possible reply to a delivery: it covers all messages, or says why the
+// receiver has stopped.
 func (a Ack) fits(d Delivery) bool {
 	switch {
 	case a.Applied < 0 || a.Applied > len(d.Messages):
 		return false
 	case a.Applied == len(d.Messages):
 		return a.Failure == ""
-	case d.IsForget: // it is one change
+	// The receiver forgets all receipts of a delivery, or none.
+	case d.IsForget:
 		return a.Applied == 0 && a.Failure != ""
 	}
 	return a.Failure != "" || a.Floor >= d.Messages[a.Applied].Stamp
 }
 
-// record stores what an ack says in the sender's row.
+// record stores the outcome of a delivery in the sender's row. An applied message becomes sent, a message
+// whose receipt is forgotten is removed, and a refused message gets a higher stamp.
 func (q *Queue) record(ctx context.Context, d Delivery, ack Ack) error {
 	now := time.Now()
 	var amendments []Amendment

@@ -16,36 +16,38 @@ const (
 	NameBytesMax, IDBytesMax = 64, 512
 	// ArgsBytesMax limits the arguments of one job or message, as JSON.
 	ArgsBytesMax = 64 << 10
-	// EntriesBytesMax limits all jobs and pending messages of a key, as JSON. Only a change that adds an
-	// entry is refused, so a full header can still record failures and become empty.
+	// EntriesBytesMax limits all jobs and pending messages of a key together, as JSON. The limit applies only
+	// to a change that adds an entry. So a full header can still record failures, and become empty again.
 	EntriesBytesMax = 1 << 20
-	// ReceiptsMax limits the receipts of a key. Further messages wait in their senders' rows.
+	// ReceiptsMax limits the receipts of a key. While a key has that many, further messages to it wait in
+	// their senders' rows.
 	ReceiptsMax = 20_000
 )
 
-// Entry is a job in a key's header. With To, it is a message.
+// Entry is a job or a pending message in a key's header. It is a message if To is set.
 type Entry struct {
-	// Token is unique. A job that replaces another has a new one.
+	// Token identifies the entry, and is never reused. A job that replaces another job gets a new token.
 	Token string          `json:"t"`
 	Name  string          `json:"name"`
 	ID    string          `json:"id,omitempty"`
 	At    int64           `json:"at"` // of the next attempt, in Unix milliseconds
 	Args  json.RawMessage `json:"args,omitempty"`
-	Tries int             `json:"tries,omitempty"`
+	Tries int             `json:"tries,omitempty"` // counts the recorded attempts
 	Error string          `json:"error,omitempty"` // of the last attempt
 
 	To    string `json:"to,omitempty"`    // the receiver, as kind/key
-	Stamp int64  `json:"stamp,omitempty"` // must exceed the receiver's floor
-	Sent  bool   `json:"sent,omitempty"`  // the receiver has applied it, and still has its receipt
+	Stamp int64  `json:"stamp,omitempty"` // the receiver refuses the message unless this exceeds its floor
+	Sent  bool   `json:"sent,omitempty"`  // the receiver has applied the message, and still has its receipt
 }
 
 // IsMessage reports whether the entry is a message.
 func (e *Entry) IsMessage() bool { return e.To != "" }
 
-// tokenRandomLength gives 80 random bits.
+// tokenRandomLength is the number of random characters in a token. Each has five bits, which makes 80.
 const tokenRandomLength = 16
 
-// NewToken returns the token for an entry that is added under an epoch.
+// NewToken returns the token for a new entry. The token begins with the epoch of the activation that adds the
+// entry, so that the runner can recognize a job which no earlier owner can have attempted.
 func NewToken(epoch placement.Epoch) string {
 	return tokenPrefix(epoch) + rand.Text()[:tokenRandomLength]
 }
@@ -56,8 +58,8 @@ func (e *Entry) wasAddedUnder(epoch placement.Epoch) bool {
 	return strings.HasPrefix(e.Token, tokenPrefix(epoch))
 }
 
-// Amendment is what the runner changes in an entry. Its zero fields change nothing, and neither does an
-// amendment of an entry that is gone.
+// Amendment is a change that the runner makes to a stored entry, for example to record a failed attempt. A
+// field that is zero changes nothing. If the row no longer has the token, the whole amendment is ignored.
 type Amendment struct {
 	Token  string `json:"t"`
 	Remove bool   `json:"remove,omitempty"`
@@ -68,18 +70,19 @@ type Amendment struct {
 	Stamp  int64  `json:"stamp,omitempty"` // never lowers the stamp
 }
 
-// recoveryDelay is how far the alarm stays ahead of an entry that is due. An owner starts its entries by
-// itself, so that alarm matters only if the key has lost its owner.
+// recoveryDelay is the least time between now and a key's alarm. An owner starts due entries by itself, so
+// the alarm is needed only if the key loses its owner. Most entries have finished before the delay has
+// passed.
 const recoveryDelay = 5 * time.Second
 
-// AlarmTime returns the time for the alarm of a key whose earliest entry has the time atMs. The store
-// must have set that alarm before it writes the entry.
+// AlarmTime returns the time for the alarm of a key whose earliest entry is due at atMs. A State must set
+// that alarm before it writes the entry, or a crash between the two could leave an entry that nothing wakes.
 func AlarmTime(atMs int64) time.Time {
 	return time.UnixMilli(max(atMs, time.Now().Add(recoveryDelay).UnixMilli()))
 }
 
-// HandlerError is a failure of the application's own function. It gets a longer backoff than an outage,
-// because each attempt may repeat a costly side effect.
+// HandlerError wraps an error of the application's own function. Such a failure gets a longer backoff than an
+// outage of the database or the network, because each attempt may repeat a costly side effect.
 type HandlerError struct{ Err error }
 
 func (e *HandlerError) Error() string { return e.Err.Error() }

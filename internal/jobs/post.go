@@ -24,24 +24,29 @@ import (
 
 // This file carries deliveries between members over HTTP.
 //
-// The receiver's port may also serve clients, and a gateway forwards their requests. So each delivery has
-// its process's secret, whose hash is a label of that process's member. Only a member can have set it.
+// The receiver's port may also serve clients, or get their requests through a gateway. So the receiver must
+// check that a delivery comes from a member. Each process sends a random secret with its deliveries, and
+// publishes the hash of that secret as a label of its member. Only a member can set a label, and a reader of
+// the labels cannot derive the secret.
 
-// Label is the label of a member that may send messages. Its value is [Post.LabelValue].
+// Label is the name of the label of each member that may send messages. Its value is [Post.LabelValue].
 const Label = "berth.post"
 
 const (
-	// The method keeps a delivery apart from every route of a service.
+	// A delivery has an HTTP method of its own, so that it cannot collide with any route of a service.
 	method, path = "BERTH-MESSAGE", "/berth/message"
 	headerSecret = "Berth-Secret"
-	// headerAck tells a response from whatever an older member or its service responds.
+	// headerAck marks a response as an ack. A member that does not know deliveries may pass the request to
+	// its service, whose response must not be mistaken for an ack.
 	headerAck = "Berth-Ack"
 
-	// DeliveryBytesMax limits a delivery as JSON. It covers [EntriesBytesMax] and the runner's amendments.
+	// DeliveryBytesMax limits a delivery as JSON. It leaves room for a header of [EntriesBytesMax] whose
+	// entries the runner has amended.
 	DeliveryBytesMax = 4 << 20
 	ackBytesMax      = 64 << 10
 
-	// listInterval limits how often unknown secrets make a process list the members.
+	// listInterval is the least time between two listings of the members. A request with an unknown secret
+	// causes a listing, so forged requests could otherwise overload the cluster.
 	listInterval = 250 * time.Millisecond
 )
 
@@ -55,10 +60,10 @@ type Post struct {
 	senders atomic.Pointer[senderList]
 }
 
-// senderList has the values of [Label] of the cluster's members.
+// senderList has the values of [Label] of the cluster's members, from one listing.
 type senderList struct {
 	values []string
-	began  time.Time // before the cluster was asked
+	began  time.Time // of the listing; the list has each member that had joined by then
 }
 
 // NewPost returns a Post with a new secret. do sends a request to the owner of an identity, as
@@ -83,7 +88,8 @@ func hashOf(secret string) string {
 func (p *Post) Deliver(ctx context.Context, d Delivery) (ack Ack, _ error) {
 	var body bytes.Buffer
 	encoder := json.NewEncoder(&body)
-	encoder.SetEscapeHTML(false) // or the arguments could outgrow the limit
+	// An escape has six bytes, so escaped arguments could exceed DeliveryBytesMax.
+	encoder.SetEscapeHTML(false)
 	if err := encoder.Encode(d); err != nil {
 		return ack, err
 	}
@@ -108,7 +114,8 @@ func (p *Post) Deliver(ctx context.Context, d Delivery) (ack Ack, _ error) {
 	return ack, json.Unmarshal(text, &ack)
 }
 
-// IsDelivery reports whether a request claims to be a delivery. No application must get such a request.
+// IsDelivery reports whether a request claims to be a delivery. Such a request must never reach the
+// application, even if the claim is false.
 func IsDelivery(req *http.Request) bool { return req.Method == method }
 
 // SenderOf returns the identity that has sent a delivery.
@@ -117,7 +124,8 @@ func SenderOf(req *http.Request) placement.Identity { return IdentityOf(req.URL.
 // ReceiverOf returns the identity that a delivery is for.
 func ReceiverOf(req *http.Request) placement.Identity { return IdentityOf(req.URL.Query().Get("to")) }
 
-// Admit reports whether a member has sent a delivery. If not, it responds with status 404.
+// Admit reports whether a delivery comes from a member of the cluster. If it does not, Admit responds with
+// status 404.
 func (p *Post) Admit(w http.ResponseWriter, req *http.Request) bool {
 	secret := req.Header.Get(headerSecret)
 	if secret == "" || !p.isSender(req.Context(), hashOf(secret)) {
@@ -127,7 +135,8 @@ func (p *Post) Admit(w http.ResponseWriter, req *http.Request) bool {
 	return true
 }
 
-// isSender looks for a hash in the known list, and then in one that is newer than the request.
+// isSender reports whether a member has the hash as its label. The cached list may lack a member that has
+// just joined. So before isSender returns false, it waits for a listing that began after the request arrived.
 func (p *Post) isSender(ctx context.Context, hash string) bool {
 	arrived := time.Now()
 	for list := p.senders.Load(); !slices.Contains(list.values, hash); list = p.senders.Load() {
@@ -154,26 +163,30 @@ func (p *Post) listSenders() (any, error) {
 	defer cancel()
 	values, err := p.labelValues(ctx)
 	if err != nil {
-		values = previous.values // but the next attempt waits too
+		// The known senders stay valid. The new time still makes the next listing wait for listInterval.
+		values = previous.values
 	}
 	p.senders.Store(&senderList{values: values, began: began})
 	return nil, err
 }
 
-// Serve responds to an admitted delivery, on the owner of its receiver. receive stores it.
+// Serve responds to a delivery that [Post.Admit] has admitted. It must run on the owner of the receiver.
+// receive stores the delivery.
 func Serve(w http.ResponseWriter, req *http.Request, receive func(ctx context.Context, d Delivery) (Ack, error)) {
 	var d Delivery
 	if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, DeliveryBytesMax)).Decode(&d); err != nil {
 		http.Error(w, "berth: invalid delivery: "+err.Error(), http.StatusBadRequest)
 		return
 	}
-	// The certificate was checked against these, and not against the body's.
+	// The caller has checked the sender's certificate against the identities in the URL, so those in the body
+	// must not count.
 	d.From, d.To = SenderOf(req).String(), ReceiverOf(req).String()
 	ack, err := receive(req.Context(), d)
 	if err != nil {
 		ack = Ack{Failure: err.Error(), IsHandlerError: errors.As(err, new(*HandlerError))}
 	}
-	ack.Failure = ack.Failure[:min(len(ack.Failure), ackBytesMax/8)] // an escape has six bytes
+	// The sender reads only ackBytesMax, and JSON may turn each byte of the text into a six-byte escape.
+	ack.Failure = ack.Failure[:min(len(ack.Failure), ackBytesMax/8)]
 	w.Header().Set(headerAck, "1")
 	_ = json.NewEncoder(w).Encode(ack) // the sender repeats a delivery whose ack is lost
 }

@@ -12,32 +12,36 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file mirrors one key's header, and starts what is due.
+// This file keeps a copy of one key's jobs and messages, and starts those that are due.
 
 const (
-	// retryPause follows an attempt that has ended with an error. The row has the real backoff, unless
-	// the database is down too.
+	// retryPause is the least time between a failed attempt and the next. Usually the longer backoff in the
+	// entry's row decides. But if the database is down, that backoff cannot be stored.
 	retryPause = 700 * time.Millisecond
-	// moveDelay is when the alarm wakes a key that has moved instead of starting a job. It is also how
-	// long that move waits for the key's running attempts.
+	// During a drain, a key moves to another member instead of starting a job. moveDelay is how soon the
+	// alarm then wakes the key there. It is also how long the move waits for the key's running attempts: see
+	// lane.awaitsMove.
 	moveDelay = 200 * time.Millisecond
 )
 
-// errCanceled is the cause in the context of a job that is no longer in its row.
+// errCanceled is the cause in the context of a running job that was removed from its row.
 var errCanceled = errors.New("the job was canceled, replaced or deleted")
 
-// Report is what a load or a write has changed in a header. It needs the Args only of messages.
+// Report describes what a load or a write has changed in a header. The entry of a job may lack its Args,
+// because only the State passes them to the handler. The entry of a message needs them for the delivery.
 type Report struct {
 	// IsWhole indicates that Put has all entries, as after a load.
 	IsWhole bool `json:"isWhole,omitempty"`
 	// Put has the new and the amended entries, in the order of the header.
 	Put []Entry `json:"put,omitempty"`
-	// Removed has tokens. It lacks that of a job whose own result has removed it, because the end of
-	// [Row.Run] says that. The job would otherwise be aborted just before.
+	// Removed has the tokens of the removed entries. The queue aborts a running job that is listed here. So
+	// the list omits a job that its own result has removed, which would otherwise be aborted just before
+	// [Row.Run] returns. The queue removes that job when Run has returned.
 	Removed []string `json:"removed,omitempty"`
 }
 
-// Queue has the entries of one activation. It is safe for concurrent use.
+// Queue has a copy of the entries in one activation's header, and starts each entry when it is due. It is
+// safe for concurrent use.
 type Queue struct {
 	runner *Runner
 	id     placement.Identity
@@ -54,21 +58,23 @@ type Queue struct {
 	isClosed bool
 }
 
-// entry is the mirror of an [Entry].
+// entry is the queue's copy of an [Entry].
 type entry struct {
 	Entry
-	own lane // of a job
+	own lane // unused for a message, which runs in the lane of its route
 }
 
-// A lane runs one attempt at a time. Each job has its own, and messages share that of their route.
+// A lane runs one attempt at a time. Each job has its own lane, so jobs run concurrently. The messages of a
+// route share one lane, so they arrive in order.
 type lane struct {
 	cancel      context.CancelCauseFunc // nil unless an attempt is running
 	pausedUntil int64                   // Unix milliseconds
-	movesUntil  int64                   // likewise; after that, a draining runner starts the job
-	hasRun      bool                    // under this epoch
+	movesUntil  int64                   // Unix milliseconds; see awaitsMove
+	hasRun      bool                    // this activation has started an attempt in the lane
 }
 
-// route names the messages that go to their receiver in order, or those whose receipts it may forget.
+// route identifies the messages of a key that share their deliveries. For each receiver, there is one route
+// for the pending messages, and one for the sent messages whose receipts the receiver has yet to forget.
 type route struct {
 	to     string
 	isSent bool
@@ -81,7 +87,8 @@ func (r *Runner) NewQueue(id placement.Identity, epoch placement.Epoch, key Key)
 	return &Queue{runner: r, id: id, epoch: epoch, key: key, byToken: map[string]*entry{}, routes: map[route]*lane{}}
 }
 
-// Report records a load or a write. Call it in their order, and only for what is stored. It does not block.
+// Report records a load or a write, and starts the entries that are due. Call it in the order of the writes,
+// and only once a write has succeeded. It does not block.
 func (q *Queue) Report(report Report) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -94,7 +101,8 @@ func (q *Queue) Report(report Report) {
 	q.plan()
 }
 
-// Close starts no further attempt. The key's stop has aborted the running ones.
+// Close keeps the queue from starting further attempts. It need not abort the running ones, because
+// [Key.Hold] does that when the key stops.
 func (q *Queue) Close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -116,7 +124,7 @@ func (q *Queue) put(entries []Entry) {
 	}
 }
 
-// remove drops entries, and aborts those that are running jobs.
+// remove drops entries from the queue, and aborts the running jobs among them.
 func (q *Queue) remove(tokens ...string) {
 	removed := map[*entry]bool{}
 	for _, token := range tokens {
@@ -135,7 +143,8 @@ func (q *Queue) remove(tokens ...string) {
 	}
 }
 
-// replaceAll makes the mirror equal a whole header. The jobs that stay keep running.
+// replaceAll replaces the queue's entries with those of a whole header. A running job that is still in the
+// header keeps running.
 func (q *Queue) replaceAll(entries []Entry) {
 	q.put(entries)
 	missing := make(map[string]bool, len(q.byToken))
@@ -150,7 +159,8 @@ func (q *Queue) replaceAll(entries []Entry) {
 	q.remove(slices.Collect(maps.Keys(missing))...)
 }
 
-// plan starts each lane that is due, and sets the timer for the next. The caller holds mu.
+// plan starts an attempt in each free lane that is due, and sets the timer for the next lane that will be
+// due. The caller holds mu.
 func (q *Queue) plan() {
 	if q.isClosed {
 		return
@@ -160,7 +170,8 @@ func (q *Queue) plan() {
 	for _, e := range q.entries {
 		l := &e.own
 		if e.IsMessage() {
-			if seen[e.route()] { // a route waits for its first message
+			// The messages of a route go in order, so only the first decides when the route is due.
+			if seen[e.route()] {
 				continue
 			}
 			seen[e.route()] = true
@@ -188,7 +199,8 @@ func (q *Queue) laneOf(r route) *lane {
 	return q.routes[r]
 }
 
-// setTimer plans again after a delay. The limit keeps a distant time from overflowing.
+// setTimer makes the queue call plan again after a delay, unless the queue is empty. The delay is capped,
+// because a distant time would overflow a Duration.
 func (q *Queue) setTimer(delayMs int64) {
 	delay := time.Duration(min(delayMs, backoffMax.Milliseconds())) * time.Millisecond
 	switch {
@@ -201,7 +213,8 @@ func (q *Queue) setTimer(delayMs int64) {
 	}
 }
 
-// begin starts an attempt for a lane that is due, or pauses the lane. The caller holds mu.
+// begin handles a lane that is due. Usually it starts an attempt. But a job waits if this release lacks its
+// handler, and during a drain the key moves instead. The caller holds mu.
 func (q *Queue) begin(e *entry, l *lane) {
 	switch {
 	case e.IsMessage():
@@ -214,8 +227,9 @@ func (q *Queue) begin(e *entry, l *lane) {
 		l.pause(recoveryDelay)
 		q.move()
 	case q.runner.drains() && l.awaitsMove():
-		// The attempt whose result has scheduled this job is about to end. A job that has begun earlier
-		// may take long, and the key stays for it.
+		// Another attempt of the key is running. If its result has just scheduled this job, that attempt is
+		// about to end, and the key can then move. If it is still running after moveDelay, it may take long.
+		// The key stays for it anyway, so this job then starts too.
 	default:
 		job, hasRun := e.Entry, l.hasRun
 		q.start(l, job.Token, func(ctx context.Context) error { return q.run(ctx, job, hasRun) })
@@ -224,7 +238,8 @@ func (q *Queue) begin(e *entry, l *lane) {
 
 func (l *lane) pause(d time.Duration) { l.pausedUntil = time.Now().Add(d).UnixMilli() }
 
-// awaitsMove reports whether its first call was less than moveDelay ago.
+// awaitsMove reports whether a due job should still wait. During a drain, a due job waits up to moveDelay for
+// the key's running attempts to finish, so that the key can move instead. The first call starts that wait.
 func (l *lane) awaitsMove() bool {
 	if l.movesUntil == 0 {
 		l.movesUntil = time.Now().Add(moveDelay).UnixMilli()
@@ -232,7 +247,8 @@ func (l *lane) awaitsMove() bool {
 	return time.Now().UnixMilli() < l.movesUntil
 }
 
-// move passes the key on, once. That counts as an attempt, so that a drain waits for the alarm.
+// move stops the key, and sets its alarm, so that another member activates it. Later calls do nothing. The
+// move counts as a running attempt, so that a drain does not end before the alarm is set.
 func (q *Queue) move() {
 	if q.isMoving {
 		return
@@ -245,8 +261,10 @@ func (q *Queue) move() {
 	}()
 }
 
-// dropUnamended follows a successful [Row.Amend] of messages. A message that does not show its amendment
-// is no longer in the row, as after a lost report or a restore. It would be delivered without a pause.
+// dropUnamended runs after a successful [Row.Amend] of messages. The State has reported that write by then,
+// so each message in the queue should show its amendment. A message that does not is no longer in the row, as
+// after a lost report or a restore. dropUnamended drops it, because the queue would otherwise deliver it
+// again and again.
 func (q *Queue) dropUnamended(amendments []Amendment) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -268,14 +286,17 @@ func (q *Queue) messagesOf(r route) (messages []Entry) {
 	return messages
 }
 
-// start runs an attempt on its own goroutine. If that succeeds, the job with the token is finished.
+// start runs an attempt in a lane, on a new goroutine. If the attempt succeeds, the job with the token is
+// removed from the queue. The token is empty for a delivery.
 func (q *Queue) start(l *lane, token string, attempt func(ctx context.Context) error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	l.cancel, l.hasRun = cancel, true
 	q.running++
 	q.runner.countAttempts(1)
 	go func() {
-		defer q.runner.countAttempts(-1) // only after plan, which may start the reply to a message
+		// The attempt counts as running until after plan. Otherwise a drain could end just before plan starts
+		// the next delivery.
+		defer q.runner.countAttempts(-1)
 		defer cancel(nil)
 		err := q.key.Hold(ctx, attempt)
 

@@ -8,7 +8,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// RunningMax limits a process's running jobs of one kind and name, and its deliveries to one kind.
+// RunningMax limits how many jobs of one kind and name run concurrently in a process. It also limits the
+// concurrent deliveries to one kind.
 const RunningMax = 256
 
 // Key is one activation, as the runner sees it. Its methods may run concurrently.
@@ -34,7 +35,7 @@ type Row interface {
 	Amend(ctx context.Context, amendments []Amendment) error
 }
 
-// Result is how an attempt has ended. It is the value of a metric's label.
+// Result is the outcome of an attempt. Metrics use it as the value of a label.
 type Result string
 
 // The results of an attempt.
@@ -43,7 +44,7 @@ const (
 	Aborted Result = "aborted" // the job was canceled, or its key has stopped
 	Failed  Result = "failed"
 	Waiting Result = "waiting" // this release lacks the job's name
-	Stuck   Result = "stuck"   // it has failed or waited for too long to be left alone
+	Stuck   Result = "stuck"   // the entry has failed or waited for so long that it needs an operator
 )
 
 // Attempt describes the end of an attempt, for the log and the metrics.
@@ -57,7 +58,8 @@ type Attempt struct {
 	Next     time.Time // of the next attempt, if Err is not nil
 }
 
-// Summary returns the log's message for an attempt that has an error. It says what happens next.
+// Summary returns the log message for an attempt that has an error. The message says what happens next, or
+// what an operator should do.
 func (a Attempt) Summary() string {
 	switch {
 	case a.Result == Waiting:
@@ -78,7 +80,7 @@ type Deliver func(ctx context.Context, d Delivery) (Ack, error)
 // Config connects a [Runner] to its process.
 type Config struct {
 	Deliver Deliver
-	// Observe gets each attempt. It must not block.
+	// Observe is called at the end of each attempt. It must not block.
 	Observe func(Attempt)
 }
 
@@ -91,27 +93,33 @@ type Runner struct {
 	mu      sync.Mutex
 	slots   map[slotGroup]chan struct{} // semaphores
 	running int
-	idle    chan struct{} // closed once running is zero; nil if nobody waits
+	idle    chan struct{} // closed once running is zero; nil unless a drain is waiting
 }
 
-// slotGroup names the attempts that share [RunningMax]. So one slow job or receiver delays no other.
+// slotGroup identifies the attempts that share the limit [RunningMax]. Each job name and each receiving kind
+// has its own group, so that a slow one does not delay the others.
 type slotGroup struct {
 	kind    string
 	jobName string // empty for the deliveries to kind
 }
 
-// NewRunner returns a runner without keys. It has a goroutine only for each attempt.
+// NewRunner returns a runner without keys. A runner has a goroutine for each running attempt and no other, so
+// it needs no Close.
 func NewRunner(c Config) *Runner {
 	r := &Runner{config: c, slots: map[slotGroup]chan struct{}{}}
 	r.draining, r.beginDraining = context.WithCancel(context.Background())
 	return r
 }
 
-// Drain makes keys move instead of starting a job, because their next owner has more time for it. The
-// member must already be cordoned. Drain returns a channel that is closed once no attempt is running.
+// Drain begins the part of a graceful stop in which running jobs finish. The agent and a Go member both call
+// it. It returns a channel that is closed once no attempt is running. The caller should keep serving its keys
+// until then, or until its own time limit, because a request for a stopping key would have to wait for that
+// key's jobs.
 //
-// Keep serving the keys until then, so that no request waits for a job. Messages are still delivered:
-// they are quick, and a request may be waiting for the reply.
+// From now on, a key whose job becomes due moves to another member instead of starting the job, because the
+// next owner has more time for it. So the member should already be cordoned, or the cluster may place the key
+// on it again. Messages are still delivered: they are quick, and a request may be waiting for the reply to
+// one.
 func (r *Runner) Drain() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -126,7 +134,7 @@ func (r *Runner) Drain() <-chan struct{} {
 
 func (r *Runner) drains() bool { return r.draining.Err() != nil }
 
-// countAttempts adds to the number of running attempts.
+// countAttempts changes the number of running attempts, for which a drain waits.
 func (r *Runner) countAttempts(delta int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -141,7 +149,8 @@ func (r *Runner) signalIfIdle() {
 	}
 }
 
-// inSlot calls work once fewer than [RunningMax] attempts of its group are running.
+// inSlot waits until fewer than [RunningMax] attempts of a group are running, and then calls work. It returns
+// the cause of ctx if ctx is done first.
 func (r *Runner) inSlot(ctx context.Context, group slotGroup, work func() error) error {
 	r.mu.Lock()
 	slots := r.slots[group]

@@ -14,7 +14,9 @@ import (
 
 // This file carries the messages of lookupclient.Key.Send between processes.
 
-// openPost returns the process's Post, and lets the member of config send through it.
+// openPost returns the Post of this process, and makes the member of config send its messages through that
+// Post. If a kind has jobs or messages, it also adds the label by which receivers recognize this process as a
+// member.
 func (s *Service) openPost(client *lookupclient.Client, config *lookupclient.MemberConfig) *jobs.Post {
 	do := func(id placement.Identity, req *http.Request) (*http.Response, error) { return s.Router().Do(id, req) }
 	post := jobs.NewPost(do, func(ctx context.Context) (values []string, _ error) {
@@ -34,8 +36,9 @@ func (s *Service) openPost(client *lookupclient.Client, config *lookupclient.Mem
 	return post
 }
 
-// serveDeliveries returns the handler for the port of the other processes. It takes the deliveries, which
-// have no user's credentials, before they reach any middleware.
+// serveDeliveries returns the handler for the port that the other processes call. It serves deliveries
+// itself, and passes all other requests to next. A delivery has no user's credentials, so it must not reach
+// the application's middleware, which would reject it.
 func (s *Service) serveDeliveries(trust *peertls.Trust, next http.Handler) http.Handler {
 	routed := s.Router().Handler(jobs.ReceiverOf, func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
 		jobs.Serve(w, req, private.Of(a).Receive)
@@ -45,7 +48,9 @@ func (s *Service) serveDeliveries(trust *peertls.Trust, next http.Handler) http.
 		case !jobs.IsDelivery(req):
 			next.ServeHTTP(w, req)
 		case !s.post.Admit(w, req):
-		case !trust.Admit(w, req, jobs.SenderOf(req).Kind): // or a process could speak for another's keys
+		// The receiver's code trusts the sender's identity, so the certificate must allow the sender's kind
+		// too.
+		case !trust.Admit(w, req, jobs.SenderOf(req).Kind):
 		case !trust.Admit(w, req, jobs.ReceiverOf(req).Kind):
 		default:
 			routed.ServeHTTP(w, req)
@@ -53,7 +58,8 @@ func (s *Service) serveDeliveries(trust *peertls.Trust, next http.Handler) http.
 	})
 }
 
-// refuseDeliveries returns the handler for a port that only clients use.
+// refuseDeliveries returns the handler for a port that only clients use. It responds to a delivery with
+// status 404, and passes all other requests to next.
 func refuseDeliveries(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if jobs.IsDelivery(req) {

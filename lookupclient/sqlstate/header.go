@@ -9,16 +9,20 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file adds the jobs and messages of a row to its column, as a first line:
+// This file keeps the header of a row, which has its jobs and messages, in the first line of the value's
+// column:
 //
 //	j{"jobs":[…],"receipts":[…],"floor":0}
 //	v1:{"Items":[]}
 //
-// That prefix is no JSON, so a release that does not know it refuses the row, instead of erasing its jobs.
+// The prefix j makes the column invalid JSON. So a release that does not know headers fails to load the row.
+// If the header were a field of the value, such a release would load the row, and erase its jobs with the
+// next write.
 
 const headerPrefix = "j"
 
-// splitHeader returns the JSON of a column's header, or "", and the column that it would be without one.
+// splitHeader splits a column into the JSON of its header and its value. The header is "" if the row has
+// none. The value is what the column would be without a header, so it is NULL for the zero value.
 func splitHeader(column sql.NullString) (header string, value sql.NullString) {
 	text, hasHeader := strings.CutPrefix(column.String, headerPrefix+"{")
 	if !hasHeader {

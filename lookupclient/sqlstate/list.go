@@ -10,12 +10,13 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// lister returns the function through which the State lists its rows. Each statement reads one row, so a
-// listing holds no connection while the application handles a row, and needs little memory.
+// lister returns the function through which the State lists its rows. Each statement reads one row. So a
+// listing needs little memory, and holds no connection while the application handles a row.
 func (s *store[T]) lister(db *sqlpool.DB) jobhook.NextRow[T] {
 	type found struct{ identity, column sql.NullString }
 	return func(ctx context.Context, after placement.Identity, needsHeader bool) (*jobhook.Row[T], error) {
-		prefix, end := after.Kind+"/", after.Kind+"0" // 0 is the byte after the slash
+		// The identities of a kind sort between kind/ and kind0, because 0 is the byte after the slash.
+		prefix, end := after.Kind+"/", after.Kind+"0"
 		pattern := "%"
 		if needsHeader {
 			pattern = headerPrefix + "%"

@@ -10,13 +10,17 @@ import (
 	"github.com/berth/berth/lookupclient/internal/roundtrip"
 )
 
-// This file rejects a value with an integer that JSON rounds, because it decodes each number in an interface
-// as a float64. That shows if the decoded value is encoded again, which is needed only if the text has a long number.
+// This file rejects a value in which a load would round an integer.
+//
+// If the target of a number is an interface, as in a map[string]any, encoding/json decodes the number as a
+// float64. An integer above 2^53 may then change. To notice that, the decoded value is encoded again, and the
+// integers of both texts are compared. That is costly, so it happens only if the text contains a long number.
 
-// longIntegerDigits is the length of 2^53+1, the first integer that is no float64.
+// longIntegerDigits is the number of digits of 2^53+1, the smallest positive integer that a float64 cannot
+// hold.
 const longIntegerDigits = 16
 
-// checkUnrounded returns ErrValue if decoded, which comes from text, has another integer than text.
+// checkUnrounded returns ErrValue if decoding has rounded an integer. decoded is the result of decoding text.
 func checkUnrounded[T any](text string, decoded T) error {
 	if roundtrip.IsPlainData[T]() || !hasLongDigits(text) {
 		return nil
@@ -31,7 +35,8 @@ func checkUnrounded[T any](text string, decoded T) error {
 	return nil
 }
 
-// hasLongDigits reports whether text may have a long integer. It ignores fractions, which are often as long.
+// hasLongDigits reports whether text may contain an integer of at least longIntegerDigits digits. It ignores
+// the digits after a decimal point, because ordinary floats often have that many.
 func hasLongDigits(text string) bool {
 	digits := 0
 	for i := range len(text) {
@@ -47,7 +52,7 @@ func hasLongDigits(text string) bool {
 	return false
 }
 
-// longIntegers counts each long integer of a JSON text.
+// longIntegers returns how often each integer of at least longIntegerDigits characters occurs in a JSON text.
 func longIntegers(text string) map[string]int {
 	counts := map[string]int{}
 	decoder := json.NewDecoder(strings.NewReader(text))
@@ -63,13 +68,16 @@ func longIntegers(text string) map[string]int {
 	}
 }
 
-// hasRounded reports whether an integer has become its nearest float64. One that has only disappeared does
-// not count, because UnmarshalJSON may remove data on purpose.
+// hasRounded compares two results of longIntegers, and reports whether an integer has been replaced by its
+// nearest float64. An integer that has merely disappeared does not count, because an UnmarshalJSON method may
+// remove data on purpose.
 func hasRounded(before, after map[string]int) bool {
 	for integer, count := range before {
 		nearest, _ := strconv.ParseFloat(integer, 64)
 		rounded := strconv.FormatFloat(nearest, 'f', -1, 64)
-		hasExponent := math.Abs(nearest) >= 1e21 // JSON encodes it so, and longIntegers skips it
+		// JSON encodes a float64 from 1e21 on with an exponent. longIntegers skips such a number, so after
+		// lacks it.
+		hasExponent := math.Abs(nearest) >= 1e21
 		if after[integer] < count && (hasExponent || after[rounded] > before[rounded]) {
 			return true
 		}

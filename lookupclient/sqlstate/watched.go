@@ -11,15 +11,19 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// successPollInterval is how soon a check that waits for its probe notices another success. Polling spares
-// each write a signal.
+// successPollInterval is how often a check that is waiting for its probe looks whether another statement has
+// succeeded. The check polls, so that a write need not signal anything.
 const successPollInterval = 100 * time.Millisecond
 
-// watchedRows is the default health check. It runs no statement while the application's own succeed, so it
-// needs no connection of its own, and does not take a busy pool for a lost database.
+// watchedRows wraps a rowAccess, and derives the default health check from the outcomes of its claims and
+// writes.
+//
+// While those succeed, the check runs no statement. So it needs no connection of its own, and does not
+// mistake a busy pool for a lost database.
 type watchedRows struct {
 	rowAccess
-	// probe tells a lost database from a statement that has failed for a reason of its own.
+	// probe runs a statement that concerns no identity. After a failed claim or write, it distinguishes a
+	// lost database from a failure of that one statement.
 	probe func() error
 
 	isFailing atomic.Bool // the latest claim, write or probe has failed
@@ -46,14 +50,16 @@ func (w *watchedRows) record(err error) error {
 	return err
 }
 
-// check fails if the latest statement has failed, and none succeeds before the probe or ctx has ended.
+// check returns nil if the latest statement has succeeded. Otherwise it waits for a probe, and returns the
+// probe's result. It returns nil earlier if any other statement succeeds, and an error if ctx is done first.
 func (w *watchedRows) check(ctx context.Context) error {
 	successes := w.successes.Load()
 	if !w.isFailing.Load() {
 		return nil
 	}
 	probe := w.joinProbe()
-	for w.successes.Load() == successes { // in an overload, the probe may only be waiting for its turn
+	// In an overload, the probe may wait long for a connection, although other statements succeed.
+	for w.successes.Load() == successes {
 		select {
 		case <-probe.done:
 			return probe.err
@@ -65,8 +71,8 @@ func (w *watchedRows) check(ctx context.Context) error {
 	return nil
 }
 
-// joinProbe starts a probe, unless one is running. It outlasts the check, or it could never connect past a
-// silent host.
+// joinProbe returns the running probe, or starts one. A probe may outlast the check that has started it. If
+// the first host of a database does not respond, a connection to the next host takes longer than one check.
 func (w *watchedRows) joinProbe() *pendingProbe {
 	w.mu.Lock()
 	defer w.mu.Unlock()

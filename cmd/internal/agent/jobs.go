@@ -12,9 +12,12 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file connects package jobs to the links of a run. docs/internals/jobs.md has the design.
+// This file runs the jobs of a service in Node.js or Python. Package jobs decides when a job runs. The
+// service's State stores the jobs and calls their handlers, and the agent reaches that State over a link.
+// docs/internals/jobs.md has the design.
 
-// amendTimeout frees an attempt whose write hangs.
+// amendTimeout limits the wait for a State to store an amendment. Without it, a write that hangs would keep
+// its job or message from being attempted again.
 const amendTimeout = 30 * time.Second
 
 var (
@@ -22,7 +25,8 @@ var (
 	errAmendTimeout = errors.New("the State has not stored the attempt within " + amendTimeout.String())
 )
 
-// jobQueues has a queue for each activation that has reported an entry. It is safe for concurrent use.
+// jobQueues has a [jobs.Queue] for each activation whose State has reported a job or a message. It is safe
+// for concurrent use.
 type jobQueues struct {
 	run    *run
 	runner *jobs.Runner
@@ -36,7 +40,8 @@ func newJobQueues(r *run) *jobQueues {
 	return &jobQueues{run: r, runner: runner, queues: map[*lookupclient.Activation]*jobs.Queue{}}
 }
 
-// report handles [link.OpStored]. It ignores an epoch that has ended: the alarm wakes the key's next owner.
+// report handles [link.OpStored], with which a State reports a load or a write. If the activation with that
+// epoch has already ended, the report is ignored: the key's alarm makes the next owner load the same entries.
 func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report *jobs.Report) {
 	a := j.run.keys.Find(id, epoch)
 	if a == nil || report == nil {
@@ -53,7 +58,7 @@ func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report 
 	}
 }
 
-// open adds a queue until the activation ends. The caller holds mu.
+// open creates the queue of an activation, and removes it when the activation ends. The caller holds mu.
 func (j *jobQueues) open(a *lookupclient.Activation) *jobs.Queue {
 	q := j.runner.NewQueue(a.Identity, a.Epoch, linkedKey{j.run, a})
 	j.queues[a] = q
@@ -66,7 +71,7 @@ func (j *jobQueues) open(a *lookupclient.Activation) *jobs.Queue {
 	return q
 }
 
-// linkedKey implements [jobs.Key] with calls to the kind's State.
+// linkedKey implements [jobs.Key] for one activation, with calls over the link to the State of its kind.
 type linkedKey struct {
 	run        *run
 	activation *lookupclient.Activation
@@ -75,7 +80,8 @@ type linkedKey struct {
 func (k linkedKey) Hold(ctx context.Context, work func(ctx context.Context) error) error {
 	r, a := k.run, k.activation
 	select {
-	case <-r.tables.joined: // an alarm can arrive before the run has its member
+	// An alarm can activate a key before Join has returned, and so before r.member is set.
+	case <-r.tables.joined:
 	case <-a.Stopping():
 	}
 	select {
@@ -84,7 +90,8 @@ func (k linkedKey) Hold(ctx context.Context, work func(ctx context.Context) erro
 	default:
 	}
 	return r.member.Subscribe(ctx, a.Identity, a.Epoch, func(ctx context.Context, _ *lookupclient.Activation) error {
-		// The table has reasons of its own to release a key that is not in use.
+		// The subscription keeps the member from stopping the key as idle. The agent's own table of keys also
+		// releases keys that are not in use, so the attempt must count there too.
 		r.keys.Enter(a.Identity)
 		defer r.keys.Leave(a.Identity)
 		r.keys.ObserveAlarm(a)
@@ -110,11 +117,13 @@ func (k linkedKey) Amend(ctx context.Context, amendments []jobs.Amendment) error
 
 func (k linkedKey) Move(wakeAt time.Time) {
 	a := k.activation
-	_ = k.run.setAlarm(a.Context(), a.Identity, a.Epoch, wakeAt) // otherwise the job's own alarm follows
+	// If this call fails, the alarm that every stored entry has still wakes the key, a few seconds later.
+	_ = k.run.setAlarm(a.Context(), a.Identity, a.Epoch, wakeAt)
 	a.Stop()
 }
 
-// callJobs sends a call for a key to the State that has its jobs.
+// callJobs sends a call for an activation to the State that handles the jobs of its kind, and returns the
+// reply.
 func callJobs(ctx context.Context, links *link.Server, a *lookupclient.Activation, call link.Frame) (link.Frame, error) {
 	call.Key, call.Epoch = a.Identity.Key, a.Epoch
 	reply, err := links.CallJobs(ctx, a.Identity.Kind, call)

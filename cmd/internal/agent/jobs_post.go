@@ -13,15 +13,17 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file sends and accepts the deliveries of messages.
+// This file sends the messages of the service's keys to other agents, and accepts those from other agents.
 
 var errNoRoomForPost = fmt.Errorf("the agent needs a label of its own to send messages: use --label at most %d times", placement.MemberLabelsMax-1)
 
-// hasRoomForPost reports whether the user's labels leave room for [jobs.Label]. An agent without it still joins.
+// hasRoomForPost reports whether the user's labels leave room for [jobs.Label]. If they do not, the agent
+// still joins, but cannot send messages.
 func (r *run) hasRoomForPost() bool { return len(r.config.Member.Labels) < placement.MemberLabelsMax }
 
-// announcePost returns the member's labels, with the one by which receivers recognize its deliveries. It
-// does not wait for a State with jobs, which may open after the join.
+// announcePost returns the member's labels together with [jobs.Label], by which receivers recognize this
+// agent as a member. The label is added even if no State has jobs yet, because such a State may open after
+// the join.
 func (r *run) announcePost(labels map[string]string) map[string]string {
 	if !r.hasRoomForPost() {
 		return labels
@@ -49,7 +51,9 @@ func (r *run) deliver(ctx context.Context, d jobs.Delivery) (jobs.Ack, error) {
 	return r.front.post.Deliver(ctx, d)
 }
 
-// serveDelivery handles a delivery on any port. It forwards none: a member sends each to its owner.
+// serveDelivery handles a request that claims to be a delivery. forPeers indicates that it has arrived at the
+// port for other agents, the only one that accepts deliveries. A delivery is never forwarded, because its
+// sender has already looked up the receiver's owner.
 func (f *frontend) serveDelivery(w http.ResponseWriter, req *http.Request, forPeers bool) {
 	if !forPeers || req.Header[headerRoute] == nil {
 		http.NotFound(w, req)
@@ -69,11 +73,14 @@ func (f *frontend) serveDelivery(w http.ResponseWriter, req *http.Request, forPe
 
 var errNoAck = errors.New("the State's reply has no ack")
 
-// receive has the State of a key store a delivery.
+// receive passes a delivery to the State of its receiver, and returns the ack once the State has stored the
+// delivery.
 func (f *frontend) receive(ctx context.Context, a *lookupclient.Activation, d jobs.Delivery) (jobs.Ack, error) {
 	f.keys.Enter(a.Identity)
 	defer f.keys.Leave(a.Identity)
-	f.keys.ObserveAlarm(a) // which also lets the State's own calls find the key
+	// While it handles the delivery, the State may call the agent for this key. ObserveAlarm lets that call
+	// find the activation.
+	f.keys.ObserveAlarm(a)
 	reply, err := callJobs(ctx, f.links.Load(), a, link.Frame{Op: link.OpReceive, Delivery: &d})
 	switch {
 	case err != nil:

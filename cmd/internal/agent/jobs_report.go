@@ -9,10 +9,10 @@ import (
 	"github.com/berth/berth/internal/jobs"
 )
 
-// This file reports the attempts of jobs and messages.
+// This file counts and logs the attempts of jobs and messages.
 
-// jobNamesMax limits the metric's pairs of a kind and a name, because a service can make names up.
-// Further names count as otherJobName.
+// jobNamesMax limits how many pairs of a kind and a name get their own series of the metric, because a
+// service can generate any number of names. Further names count as otherJobName.
 const jobNamesMax, otherJobName = 256, "(other)"
 
 type jobMetrics struct {
@@ -24,14 +24,14 @@ type jobMetrics struct {
 
 func newJobMetrics(registry *prometheus.Registry) *jobMetrics {
 	m := &jobMetrics{names: map[[2]string]bool{}}
-	// Prometheus itself sets the label job.
+	// The job's name is in the label "name", because Prometheus itself sets the label "job".
 	m.attempts = counters("berth_agent_job_attempts_total",
 		"Attempts of jobs and messages, by result: done, aborted, failed, waiting or stuck.", "kind", "name", "result")
 	registry.MustRegister(m.attempts)
 	return m
 }
 
-// labelFor returns the value of the label name.
+// labelFor returns the value of the metric's label "name" for a job or a message.
 func (m *jobMetrics) labelFor(kind, name string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -43,7 +43,7 @@ func (m *jobMetrics) labelFor(kind, name string) string {
 	return name
 }
 
-// jobAttempt implements [jobs.Config.Observe].
+// jobAttempt implements [jobs.Config.Observe]. It counts an attempt, and logs the attempt if it has failed.
 func (r *reporter) jobAttempt(a jobs.Attempt) {
 	kind := a.Identity.Kind
 	label := r.jobs.labelFor(kind, a.Name)
@@ -51,7 +51,7 @@ func (r *reporter) jobAttempt(a jobs.Attempt) {
 	if a.Err == nil {
 		return
 	}
-	// Each name has its own limit, so that one job's failures do not hide another's.
+	// The log is throttled for each name separately, so that one job's failures do not hide those of another.
 	message := a.Summary()
 	suppressed, ok := r.warnings.AllowCount(message + " " + kind + " " + label)
 	if !ok {
