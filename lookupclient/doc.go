@@ -44,6 +44,51 @@
 // If [Member.Done] closes without a call to Leave or Close, the member has stopped permanently, for
 // example because the cluster was restored. Restart the process then.
 //
+// # Stored state
+//
+// A [State] keeps the value of each identity in your database. When an activation starts, the State claims
+// the identity's row: it records the activation's epoch there, so that no earlier owner can write, and loads
+// the value. [State.Get] then reads from memory. [State.Update] passes a copy of the value to your function,
+// and keeps the result only once the database has stored it. So the next owner continues with every change
+// that has succeeded, even after a crash.
+//
+// The requests of a kind with a State take turns: only one handler of an identity runs at a time. If an
+// identity gets more changes than the database can write one by one, call [State.Batch], with which the
+// waiting requests share one write. [State.Watch] follows the value, and [State.List] reads the stored values
+// without activating their identities.
+//
+// A write that fails has one of two errors. After [ErrNotWritten], nothing was stored. After
+// [ErrOutcomeUnknown], the change may have been stored, so the activation stops, and the next request loads
+// the row again. If callers retry their requests, use sqlstate.Once, which applies each request at most once.
+//
+// Package sqlstate returns a State for PostgreSQL, MySQL, MariaDB or SQLite. For other storage, set
+// [State.Claim] and [State.Write], with the help of package fence.
+//
+// # Jobs and messages
+//
+// A handler that calls a slow service makes the identity's other requests wait, and a crash can separate that
+// call from the change that required it. A job avoids both problems. Register it with [HandleJob], and
+// schedule it inside [State.Change]:
+//
+//	lookupclient.HandleJob(orders, "charge", charge) // before the member joins
+//
+//	_, err := orders.Change(ctx, a, func(o *Order, key *lookupclient.Key) error {
+//		o.Status = "charging"
+//		return key.Schedule("charge", lookupclient.JobOptions{Args: o.Total})
+//	})
+//
+// The job is stored in the same write as the value, so the database has both or neither. It runs on the
+// identity's owner, concurrently with the requests, and is retried until it succeeds or is canceled. Its
+// result is a further change, which is stored exactly once. Its side effects can repeat, so pass [Job.Token]
+// to other services as an idempotency key.
+//
+// To change another identity, send it a message with [Key.Send]. A message is also stored together with its
+// sender's value. The function that [HandleMessage] has registered then changes the receiver exactly once,
+// after the earlier messages from the same sender.
+//
+// Jobs and messages need a State of package sqlstate. Messages also need package service, which carries them
+// between processes.
+//
 // # Looking up
 //
 // Open a [Client] with the gRPC address of at least one server. [Client.Lookup] is linearizable on
