@@ -70,18 +70,15 @@ func newSecurity(c *Config, advertised *addresses) *security {
 	if c.AuditLogger != nil {
 		audit = safeLogger{c.AuditLogger}
 	}
-	roles := role.Policy{Grants: grants, Required: c.requiresRoles()}
-	guard := access.NewGuard(access.Config{Roles: roles, Logger: audit, LogInterval: logInterval})
+	roles := role.Policy{Grants: grants}
+	guard := access.NewGuard(access.Config{Roles: roles, Secure: c.TLS != TLSFiles{}, Logger: audit, LogInterval: logInterval})
 	return &security{config: c, advertised: advertised, roles: roles, guard: guard}
 }
-
-// requiresRoles reports whether a caller needs a role. Without TLS, no caller can have one.
-func (c *Config) requiresRoles() bool { return c.TLS != TLSFiles{} && !c.RolesOptional }
 
 // checkOwnRole returns a [FieldError] if the server's own certificate lacks a role that it would demand
 // of its peers. Such a server could never become ready. The TLS files must be open.
 func (sec *security) checkOwnRole() error {
-	if !sec.roles.Required {
+	if sec.keys == nil {
 		return nil
 	}
 	own := sec.guard.Identify(sec.keys.Leaf())
@@ -89,7 +86,7 @@ func (sec *security) checkOwnRole() error {
 		return nil
 	}
 	rule := fmt.Sprintf("the certificate of %q has no role: issue it with berth certs --host, "+
-		"or give every server --grant %s, or pass --require-roles=false", own.ID, safetext.Shell("server="+own.ID))
+		"or give every server --grant %s", own.ID, safetext.Shell("server="+own.ID))
 	return &FieldError{Field: "TLS.Cert", Value: sec.config.TLS.Cert, Rule: rule}
 }
 
@@ -100,9 +97,6 @@ func (c *Config) accessFieldErrors() (errs []error) {
 	if c.RequireRoles && !secure {
 		errs = append(errs, &FieldError{Field: "RequireRoles", Value: "true", Rule: needsTLS})
 	}
-	if c.RequireRoles && c.RolesOptional {
-		errs = append(errs, &FieldError{Field: "RequireRoles", Value: "true", Rule: "contradicts RolesOptional"})
-	}
 	for _, text := range c.Grants {
 		if _, err := role.ParseGrant(text); err != nil {
 			errs = append(errs, &FieldError{Field: "Grants", Value: text, Rule: err.Error()})
@@ -111,12 +105,4 @@ func (c *Config) accessFieldErrors() (errs []error) {
 		}
 	}
 	return errs
-}
-
-// warnAboutRoles logs a warning if the settings leave the cluster open.
-func (sec *security) warnAboutRoles() {
-	if sec.keys != nil && sec.config.RolesOptional {
-		sec.config.Logger.Warn("a certificate without a role has full access; " +
-			"give every certificate a role, then remove --require-roles=false")
-	}
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/berth/berth/internal/mtls"
-	"github.com/berth/berth/internal/role"
 )
 
 // openKeys loads the TLS files, if there are any.
@@ -32,10 +30,7 @@ func (sec *security) admitServer(c *x509.Certificate) error {
 		return fmt.Errorf("%w: %w; a server needs a certificate from berth certs --host, or --grant server=PATTERN",
 			mtls.ErrNotAServer, err)
 	}
-	if mtls.AnyUsage(c) && sec.guard.Identify(c).Role == role.Server {
-		return nil
-	}
-	return mtls.CheckServer(c, append(slices.Clip(sec.config.Join), sec.advertised.raftAddress)...)
+	return mtls.CheckServer(c)
 }
 
 // ReloadTLS reads the TLS files again, even if they look unchanged. The server also reloads changed

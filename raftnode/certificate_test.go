@@ -45,8 +45,8 @@ func withUsages(t *testing.T, f mtls.Files, usages ...x509.ExtKeyUsage) mtls.Fil
 	return f
 }
 
-// If roles are optional, servers without an extended key usage form a cluster. A holder of such a
-// certificate for another host cannot join it, unless it has the role server.
+// Servers without an extended key usage form a cluster. Another holder of such a certificate can join
+// the cluster only with the role server.
 func TestTLS_NoExtendedKeyUsage(t *testing.T) {
 	var ca *mtls.Authority
 	var log nodetest.Log
@@ -60,7 +60,10 @@ func TestTLS_NoExtendedKeyUsage(t *testing.T) {
 		}
 		files := nodetest.Must(ca.IssueProfile(c.Name, time.Hour, mtls.Profile{Hosts: []string{c.Name}}))
 		c.TLS, c.Logger = withUsages(t, files), hclog.New(&hclog.LoggerOptions{Output: &log})
-		c.RolesOptional, c.Grants = true, []string{"server=s3"}
+		c.Grants = []string{"server=s1", "server=s2", "server=s3"}
+		if c.Name == "shop" { // it grants itself the role, but the servers do not
+			c.Grants = append(c.Grants, "server=shop")
+		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		leader := c.Leader(nil)
 		shop := c.Add("shop")
@@ -74,8 +77,8 @@ func TestTLS_NoExtendedKeyUsage(t *testing.T) {
 		if granted.Node.Cluster() != leader.Node.Cluster() {
 			t.Error("the server with a granted role did not join")
 		}
-		if shop.Node.Cluster() != "" || log.Count("has no extended key usage") == 0 {
-			t.Errorf("the unlisted host is in cluster %q, or its rejection is not logged", shop.Node.Cluster())
+		if shop.Node.Cluster() != "" || log.Count("has no role, but the Raft port") == 0 {
+			t.Errorf("the host without a role is in cluster %q, or its rejection is not logged", shop.Node.Cluster())
 		}
 	})
 }

@@ -134,11 +134,11 @@ type Config struct {
 	// Grants give roles to certificates that state none. Each is ROLE=PATTERN, where the pattern
 	// matches a common name, a DNS name or a URI, and * matches any text. If several match, the
 	// highest role applies. Use the same value on all servers. It requires TLS.
+	//
+	// A certificate that neither states a role nor is granted one has no access, and the server does
+	// not start with such a certificate.
 	Grants []string
-	// RolesOptional gives full access to certificates that neither state a role nor are granted one.
-	// By default they have no access, and the server does not start if its own is one of them.
-	RolesOptional bool
-	// RequireRoles states the default. It makes the Config invalid without TLS, or with RolesOptional.
+	// RequireRoles makes the Config invalid without TLS. With TLS, roles are always required.
 	RequireRoles bool
 	// Insecure allows the server to listen on non-loopback addresses without TLS.
 	Insecure bool

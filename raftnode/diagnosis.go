@@ -69,7 +69,6 @@ func (n *Node) sharedSettings() map[string]string {
 	trust := n.keys.Trust()
 	settings["tls-ca"] = trust.CAs
 	settings["tls-crl"] = trust.Revoked
-	settings["require-roles"] = fmt.Sprint(c.requiresRoles())
 	settings["grant"] = role.SummarizeGrants(c.Grants)
 	return settings
 }

@@ -47,12 +47,12 @@ func TestWarnings_ServerLeftBehind(t *testing.T) {
 		if c.Name == "s2" {
 			crl := filepath.Join(filepath.Dir(c.TLS.CA), mtls.AuthorityCRL)
 			c.CRLFile, c.TLS.CA = copyOf(crl), copyOf(c.TLS.CA, otherCA)
-			c.RolesOptional, c.Grants = true, []string{"admin=alice"}
+			c.Grants = []string{"admin=alice"}
 		}
 	}, func(t *testing.T, c *nodetest.RoleCluster) {
 		time.Sleep(2 * time.Second)
 		reader := c.Caller(c.Servers[0], c.Issue("reader", mtls.Profile{Role: role.Reader}))
-		want := []string{"--grant", "--require-roles differs between s1 (true) and s2 (false)", "--tls-ca"}
+		want := []string{"--grant", "--tls-ca"}
 		wantWarningPrefixes(t, reader, want...)
 		revoke(t, c.Authority, c.Issue("bob", mtls.Profile{Role: role.Admin}))
 		wantWarningPrefixes(t, reader, append(want, "--tls-crl differs between s1 (1 revoked")...)

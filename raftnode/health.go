@@ -124,8 +124,7 @@ func (n *Node) checkLag() (ok bool, detail string) {
 	return g != nil && g.Lag() < readyTimeout, ""
 }
 
-// Ready returns nil if the checks of /readyz pass, and otherwise describes the first that fails. It omits
-// the check "roles", which only halts a rollout.
+// Ready returns nil if the checks of /readyz pass, and otherwise describes the first that fails.
 func (n *Node) Ready(ctx context.Context) error {
 	// The read comes last, and only if it is needed: on a server that is not ready, it takes readyTimeout.
 	list := n.readinessChecks(nil, map[string]bool{"lookup": true})
@@ -151,8 +150,7 @@ func (n *Node) WaitsForPeers() bool {
 	return leader == ""
 }
 
-// problems returns what keeps the server from forming or joining its cluster, and the callers that it
-// refuses for lack of a role, each with the next step.
+// problems returns what keeps the server from forming or joining its cluster, each with the next step.
 func (n *Node) problems() (list []string) {
 	if rivals := n.bootstrap.Rivals(); rivals != "" {
 		list = append(list, rivals)
@@ -165,9 +163,6 @@ func (n *Node) problems() (list []string) {
 		if cause := n.loopback.cause.Load(); cause != nil {
 			list = append(list, "is unreachable from other machines: "+*cause+"; listen on :PORT, and pass the host in --advertise")
 		}
-	}
-	if refusals := n.refusalProblem(); refusals != "" {
-		list = append(list, refusals)
 	}
 	for i := range list {
 		list[i] = n.config.Name + " " + list[i]
@@ -193,9 +188,6 @@ func (n *Node) serveReadyz(w http.ResponseWriter, r *http.Request) {
 		excluded[name] = true
 	}
 	list := n.readinessChecks(n.checkLookup(r.Context()), excluded)
-	if n.roles.Required && !excluded["roles"] && allOK(list) {
-		list = append(list, n.checkRoles(r.Context()))
-	}
 	var b strings.Builder
 	if q.Has("verbose") || !allOK(list) {
 		for _, c := range list {

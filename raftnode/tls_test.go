@@ -168,37 +168,32 @@ func TestTLS_NotReadyWithWrongHost(t *testing.T) {
 }
 
 func TestRolesRaftPort(t *testing.T) {
-	for _, require := range []bool{false, true} {
-		nodetest.WithRoles(t, 1, func(c *raftnode.Config) {
-			c.RolesOptional, c.Grants = !require, []string{"server=*.berth", "client=*.shop", "reader=*.berth"}
-		}, func(t *testing.T, c *nodetest.RoleCluster) {
-			for _, tt := range []struct {
-				host  string
-				role  role.Role
-				kinds []string
-				want  bool
-			}{
-				{"x", role.Server, nil, true}, {"x", role.Admin, nil, false}, {"x", role.None, nil, !require}, {"x", role.Server, []string{"cart"}, false},
-				{"s2.berth", role.None, nil, true}, {"s2.berth", role.Member, nil, false}, {"web.shop", role.None, nil, false},
-			} {
-				conn, err := c.Dialer(c.Issue("peer", mtls.Profile{Hosts: []string{tt.host}, Role: tt.role, Kinds: tt.kinds}))(t.Context(), "s1:7421")
-				if err == nil {
-					_, err = conn.Read(make([]byte, 1)) // an admitted peer times out on its handshake
-					_ = conn.Close()
-				}
-				if mtls.Failed(err) == tt.want {
-					t.Errorf("require roles %t, %+v: %v", require, tt, err)
-				}
-				synctest.Wait() // only a host's first refusal is logged, and the peer can learn of it earlier
+	nodetest.WithRoles(t, 1, func(c *raftnode.Config) {
+		c.Grants = []string{"server=*.berth", "client=*.shop", "reader=*.berth"}
+	}, func(t *testing.T, c *nodetest.RoleCluster) {
+		for _, tt := range []struct {
+			host  string
+			role  role.Role
+			kinds []string
+			want  bool
+		}{
+			{"x", role.Server, nil, true}, {"x", role.Admin, nil, false}, {"x", role.None, nil, false}, {"x", role.Server, []string{"cart"}, false},
+			{"s2.berth", role.None, nil, true}, {"s2.berth", role.Member, nil, false}, {"web.shop", role.None, nil, false},
+		} {
+			conn, err := c.Dialer(c.Issue("peer", mtls.Profile{Hosts: []string{tt.host}, Role: tt.role, Kinds: tt.kinds}))(t.Context(), "s1:7421")
+			if err == nil {
+				_, err = conn.Read(make([]byte, 1)) // an admitted peer times out on its handshake
+				_ = conn.Close()
 			}
-			if c.Logged(`Raft port.*has role admin, but the Raft port needs role server`) != 1 {
-				t.Error("the refusal was not logged")
+			if mtls.Failed(err) == tt.want {
+				t.Errorf("%+v: %v", tt, err)
 			}
-			if warned := c.Logged(`without a role has full access`) > 0; warned == require {
-				t.Errorf("require roles %t: warned %t, want a warning only if roles are optional", require, warned)
-			}
-		})
-	}
+			synctest.Wait() // only a host's first refusal is logged, and the peer can learn of it earlier
+		}
+		if c.Logged(`Raft port.*has role admin, but the Raft port needs role server`) != 1 {
+			t.Error("the refusal was not logged")
+		}
+	})
 }
 
 func TestRoles_OwnCertificate(t *testing.T) {
@@ -219,14 +214,8 @@ func TestRoles_OwnCertificate(t *testing.T) {
 			t.Errorf("got %v, want one message with the grant that the server lacks", err)
 		}
 	}
-	granted, optional, contradictory := c, c, c
-	granted.Grants = []string{"server=s1"}
-	optional.RolesOptional = true
-	if err := errors.Join(granted.Check(), optional.Check()); err != nil {
-		t.Error(err)
-	}
-	contradictory.RolesOptional, contradictory.RequireRoles = true, true
-	if contradictory.Validate() == nil {
-		t.Error("RequireRoles is valid with RolesOptional")
+	c.Grants = []string{"server=s1"}
+	if err := c.Check(); err != nil {
+		t.Errorf("with a grant: %v", err)
 	}
 }

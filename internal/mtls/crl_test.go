@@ -17,6 +17,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/role"
 )
 
 func serialOf(k *Keys) *big.Int { return k.state.Load().credentials.chain[0].SerialNumber }
@@ -134,7 +136,7 @@ func TestCRL_OlderList(t *testing.T) {
 		t.Fatal(err)
 	}
 	var dropped string
-	server.Configure(server.roles, func(message string, args ...any) {
+	server.Configure(role.Policy{}, func(message string, args ...any) {
 		if strings.Contains(message, "drops revocations") {
 			dropped += fmt.Sprint(args[len(args)-1])
 		}

@@ -75,7 +75,7 @@ type Keys struct {
 
 	admit    func(*x509.Certificate) error // the rule for Servers
 	isServer bool                          // AdmitServers was called
-	roles    role.Policy
+	roles    *role.Policy                  // nil unless Configure was called
 	warn     func(message string, args ...any)
 
 	state    atomic.Pointer[fileState]
@@ -101,7 +101,7 @@ func OpenWithCRL(f Files, crl string) (*Keys, error) {
 		return nil, err
 	}
 	k := &Keys{files: f, crl: crlFileOf(f, crl), adopted: newAdoptedLists(), checking: make(chan struct{}, 1)}
-	k.admit = func(c *x509.Certificate) error { return CheckServer(c) }
+	k.admit = CheckServer
 	k.open.peers = map[*trackedConn]*admission{}
 	k.warn = func(string, ...any) {}
 	s := fileState{revocations: noRevocations}.check(f, k.crl, true)
@@ -113,10 +113,11 @@ func OpenWithCRL(f Files, crl string) (*Keys, error) {
 func (k *Keys) CRLPath() string { return k.crl.path }
 
 // Configure sets how the roles of peers are determined, and the function that logs closed
-// connections and problems of the files. Call it before k is used.
+// connections and problems of the files. Call it before k is used. From then on, a server or a member
+// to which k connects must have a role.
 func (k *Keys) Configure(roles role.Policy, warn func(message string, args ...any)) {
 	if k != nil {
-		k.roles, k.warn = roles, warn
+		k.roles, k.warn = &roles, warn
 	}
 }
 

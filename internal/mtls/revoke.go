@@ -28,8 +28,8 @@ const (
 )
 
 var (
-	// ErrNoCRL means that an [Authority] has neither a list nor a record of one. Up to release 0.13.0, a
-	// CA started without a list and kept no record, so only its owner knows whether it has had one.
+	// ErrNoCRL means that an [Authority] has neither a list nor a record of one. Early versions of
+	// berth created such CAs, and only the CA's owner knows whether it has had a list since.
 	ErrNoCRL = errors.New("a new list would lift any earlier revocations")
 	// ErrCRLLost means that the last list of an [Authority] is not in its directory.
 	ErrCRLLost = errors.New("a new list would lift earlier revocations")

@@ -27,10 +27,21 @@ func (k *Keys) judge(s *fileState, presented []*x509.Certificate, need requireme
 	if err != nil {
 		return notAfter, fmt.Errorf("tls: cannot verify the certificate %q: %w", leaf.Subject, err)
 	}
-	if r, _ := k.roles.Of(leaf); !k.roles.Allows(r, need.role) {
+	if r, ok := k.roleSuffices(leaf, need.role); !ok {
 		return notAfter, fmt.Errorf("tls: the certificate %q has the role %v, but needs %v", leaf.Subject, r, need.role)
 	}
 	return notAfter, s.checkRevoked(chains, *k.adopted.Load())
+}
+
+// roleSuffices returns the role of a peer's certificate, and reports whether that role is at least need.
+func (k *Keys) roleSuffices(leaf *x509.Certificate, need role.Role) (role.Role, bool) {
+	if k.roles == nil {
+		// A client does not know the servers' grants, so it accepts a certificate that states no role.
+		stated, _ := role.Of(leaf)
+		return stated, stated == role.None || stated >= need
+	}
+	r, _ := k.roles.Of(leaf)
+	return r, r >= need
 }
 
 // checkRevoked returns an error that wraps [ErrRevoked] if one of the verified chains is revoked.

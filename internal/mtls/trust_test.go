@@ -235,13 +235,15 @@ func TestTrust_RoleOfListener(t *testing.T) {
 				t.Fatal(err)
 			}
 			peer, _ := Open(files)
-			for _, required := range []bool{false, true} {
+			for _, knowsGrants := range []bool{false, true} {
 				judge := open(t, a, "judge")
-				judge.Configure(role.Policy{Required: required}, func(string, ...any) {})
-				exempt := r == role.None && !required
+				if knowsGrants {
+					judge.Configure(role.Policy{}, func(string, ...any) {})
+				}
+				exempt := r == role.None && !knowsGrants
 				for port, least := range map[string]role.Role{"to a server": role.Server, "to a member": role.Member} {
 					if got, want := trustPorts[port].connect(t, judge, peer)(), exempt || r >= least; got != want {
-						t.Errorf("%s with role %v, roles required: %t: got success: %t, want %t", port, r, required, got, want)
+						t.Errorf("%s with role %v, knows the grants: %t: got success: %t, want %t", port, r, knowsGrants, got, want)
 					}
 				}
 			}

@@ -11,30 +11,19 @@ import (
 // ErrNotAServer means that a certificate does not identify a server of the cluster.
 var ErrNotAServer = errors.New("the certificate is not a server certificate")
 
-// CheckServer returns an error that wraps [ErrNotAServer] unless c is a server certificate.
-//
-// A certificate without an extended key usage is valid for any use, and many CAs issue such
-// certificates to clients too. It counts as a server's only if it is valid for the host of one of
-// the given server addresses, where a caller would already accept it as that server.
-func CheckServer(c *x509.Certificate, servers ...string) error {
-	if slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny) {
+// CheckServer returns [ErrNotAServer] unless the extended key usage of c allows a server. A certificate
+// without an extended key usage is valid for any use. Many CAs issue such certificates to clients too, so
+// the caller must also check the role.
+func CheckServer(c *x509.Certificate) error {
+	isUnrestricted := len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
+	if isUnrestricted || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) {
 		return nil
 	}
-	if !AnyUsage(c) {
-		return ErrNotAServer
-	}
-	if slices.ContainsFunc(servers, func(a string) bool { return c.VerifyHostname(hostOf(a)) == nil }) {
-		return nil
-	}
-	return fmt.Errorf("%w: %q has no extended key usage and no role, "+
-		"and names no host in this server's --join or --advertise", ErrNotAServer, c.Subject)
+	return ErrNotAServer
 }
 
-// AnyUsage reports whether c has no extended key usage, which makes it valid for any use.
-func AnyUsage(c *x509.Certificate) bool { return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 }
-
 // AdmitServers sets the rule that decides whether a verified certificate is one of [Servers]. The
-// default is [CheckServer] without addresses. Only a server calls it, before k is used.
+// default is [CheckServer]. Only a server calls it, before k is used.
 func (k *Keys) AdmitServers(rule func(*x509.Certificate) error) {
 	if k != nil {
 		k.admit, k.isServer = rule, true

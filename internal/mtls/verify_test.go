@@ -66,14 +66,14 @@ func writeFiles(t *testing.T, cert, key, ca string) Files {
 	return f
 }
 
-// openServer opens the files of a server in a cluster of s1 and s2.
+// openServer opens the files of a server.
 func openServer(t *testing.T, cert, key, ca string) *Keys {
 	t.Helper()
 	k, err := Open(writeFiles(t, cert, key, ca))
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.AdmitServers(func(c *x509.Certificate) error { return CheckServer(c, "s1:7421", "s2:7421") })
+	k.AdmitServers(CheckServer)
 	return k
 }
 
@@ -91,11 +91,10 @@ func TestListener_NoExtendedKeyUsage(t *testing.T) {
 		from   Callers
 		want   error
 	}{
-		{"listed server", keys("s2"), Servers, nil},
+		{"server", keys("s2"), Servers, nil},
 		{"client", keys("shop"), Members, nil},
-		{"client on the Raft port", keys("shop"), Servers, ErrNotAServer},
-		{"listed host with clientAuth only", keys("s2", clientAuth), Servers, ErrNotAServer},
-		{"unlisted server with both usages", keys("s3", serverAuth, clientAuth), Servers, nil},
+		{"clientAuth only", keys("s2", clientAuth), Servers, ErrNotAServer},
+		{"both usages", keys("s3", serverAuth, clientAuth), Servers, nil},
 	} {
 		if serverErr, clientErr := handshake(t, keys("s1"), tt.client, tt.from, "s1:7421"); !errors.Is(serverErr, tt.want) || (clientErr == nil) != (tt.want == nil) {
 			t.Errorf("%s: server: %v; client: %v; want %v", tt.name, serverErr, clientErr, tt.want)

@@ -1,13 +1,18 @@
 package role
 
-import "crypto/x509"
+import (
+	"crypto/x509"
+	"errors"
+)
 
-// Policy decides which role a certificate has, and what a certificate without one may do.
+// ErrAlwaysRequired rejects a setting that would admit certificates without a role.
+var ErrAlwaysRequired = errors.New("roles are always required: issue each certificate that has no role again " +
+	"with berth certs --role, or give it a role with --grant (BERTH_GRANT); then remove this setting")
+
+// Policy decides which role a certificate has.
 type Policy struct {
 	// Grants give roles to certificates that state none.
 	Grants []Grant
-	// Required rejects certificates without a role. Otherwise they may do everything.
-	Required bool
 }
 
 // Of is like the function [Of]. If c states no role, it returns the highest one that is granted.
@@ -22,12 +27,4 @@ func (p Policy) Of(c *x509.Certificate) (r Role, kinds []string) {
 		}
 	}
 	return r, kinds
-}
-
-// Allows reports whether the role r suffices for an action that needs the role need.
-func (p Policy) Allows(r, need Role) bool {
-	if r == None && !p.Required {
-		return true
-	}
-	return r >= need
 }

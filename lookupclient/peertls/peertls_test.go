@@ -51,42 +51,40 @@ func TestTrust_RolesAndKinds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, required := range []bool{false, true} {
-		own := must(ca.IssueProfile("owner", time.Hour, mtls.Profile{Role: role.Member}))
-		web, rpc := serve(t, must(Open(Config{TLS: own, RolesOptional: !required, Grants: []string{"client=granted", "reader=demoted"}})))
-		for name, tt := range map[string]struct {
-			role  role.Role
-			kinds []string
-			want  bool
-		}{
-			"none":       {role.None, nil, !required},
-			"granted":    {role.None, nil, true},
-			"demoted":    {role.None, nil, false},
-			"invalid":    {role.Invalid, nil, false},
-			"metrics":    {role.Metrics, nil, false},
-			"backup":     {role.Backup, nil, false},
-			"reader":     {role.Reader, nil, false},
-			"client":     {role.Client, nil, true},
-			"member":     {role.Member, []string{"cart", "doc"}, true},
-			"other-kind": {role.Member, []string{"cart"}, false},
-			"operator":   {role.Operator, nil, true},
-			"admin":      {role.Admin, nil, true},
-			"server":     {role.Server, nil, true},
-		} {
-			wantStatus, wantCode := http.StatusForbidden, codes.PermissionDenied
-			if tt.want {
-				wantStatus, wantCode = http.StatusOK, codes.OK
-			}
-			files := must(ca.IssueProfile(name, time.Hour, mtls.Profile{Role: tt.role, Kinds: tt.kinds}))
-			trust := must(Open(Config{TLS: files, RolesOptional: true}))
-			resp := must((&http.Client{Transport: trust.Transport()}).Get("https://" + web))
-			_ = resp.Body.Close()
-			conn := must(grpc.NewClient(rpc, grpc.WithContextDialer(trust.Dial), grpc.WithTransportCredentials(insecure.NewCredentials())))
-			_, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{})
-			_ = conn.Close()
-			if resp.StatusCode != wantStatus || status.Code(err) != wantCode {
-				t.Errorf("%s, roles required: %t: got %d and %v, want %d and %v", name, required, resp.StatusCode, err, wantStatus, wantCode)
-			}
+	own := must(ca.IssueProfile("owner", time.Hour, mtls.Profile{Role: role.Member}))
+	web, rpc := serve(t, must(Open(Config{TLS: own, Grants: []string{"client=granted", "reader=demoted"}})))
+	for name, tt := range map[string]struct {
+		role  role.Role
+		kinds []string
+		want  bool
+	}{
+		"none":       {role.None, nil, false},
+		"granted":    {role.None, nil, true},
+		"demoted":    {role.None, nil, false},
+		"invalid":    {role.Invalid, nil, false},
+		"metrics":    {role.Metrics, nil, false},
+		"backup":     {role.Backup, nil, false},
+		"reader":     {role.Reader, nil, false},
+		"client":     {role.Client, nil, true},
+		"member":     {role.Member, []string{"cart", "doc"}, true},
+		"other-kind": {role.Member, []string{"cart"}, false},
+		"operator":   {role.Operator, nil, true},
+		"admin":      {role.Admin, nil, true},
+		"server":     {role.Server, nil, true},
+	} {
+		wantStatus, wantCode := http.StatusForbidden, codes.PermissionDenied
+		if tt.want {
+			wantStatus, wantCode = http.StatusOK, codes.OK
+		}
+		files := must(ca.IssueProfile(name, time.Hour, mtls.Profile{Role: tt.role, Kinds: tt.kinds}))
+		trust := must(Open(Config{TLS: files, Grants: []string{"client=*"}})) // the owner has other grants
+		resp := must((&http.Client{Transport: trust.Transport()}).Get("https://" + web))
+		_ = resp.Body.Close()
+		conn := must(grpc.NewClient(rpc, grpc.WithContextDialer(trust.Dial), grpc.WithTransportCredentials(insecure.NewCredentials())))
+		_, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{})
+		_ = conn.Close()
+		if resp.StatusCode != wantStatus || status.Code(err) != wantCode {
+			t.Errorf("%s: got %d and %v, want %d and %v", name, resp.StatusCode, err, wantStatus, wantCode)
 		}
 	}
 }
@@ -125,8 +123,5 @@ func TestOpen_OwnCertificateNeedsRole(t *testing.T) {
 	}
 	if _, err := Open(Config{TLS: files, Grants: []string{"member=shop"}}); err != nil {
 		t.Errorf("with a grant: %v", err)
-	}
-	if _, err := Open(Config{TLS: files, RequireRoles: true, RolesOptional: true}); err == nil {
-		t.Error("RequireRoles is valid with RolesOptional")
 	}
 }

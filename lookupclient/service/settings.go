@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/placement"
@@ -117,6 +118,10 @@ func applyEnvironment(c *lookupclient.Config) (used []string) {
 
 // openTrust returns [Service.Trust] or its default, which is nil without TLS.
 func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) {
+	requiresRoles, err := readRequireRoles()
+	if err != nil {
+		return nil, err
+	}
 	if s.Trust != nil || s.PeerListen == "" {
 		return s.Trust, nil
 	}
@@ -124,26 +129,18 @@ func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) 
 	if usesTLS(client) { // also if the program has set the files
 		config.CRLFile = cmp.Or(config.CRLFile, os.Getenv("BERTH_TLS_CRL"))
 	}
-	if text := strings.TrimSpace(os.Getenv("BERTH_REQUIRE_ROLES")); text != "" {
-		required, err := strconv.ParseBool(text)
-		if err != nil {
-			return nil, fmt.Errorf("invalid BERTH_REQUIRE_ROLES %.80q: must be true or false", text)
-		}
-		config.RequireRoles, config.RolesOptional = required, !required
-	}
 	for grant := range strings.SplitSeq(os.Getenv("BERTH_GRANT"), ",") {
 		if grant = strings.TrimSpace(grant); grant != "" {
 			config.Grants = append(config.Grants, grant)
 		}
 	}
-	hasRules := config.RequireRoles || len(config.Grants) > 0
+	hasRules := requiresRoles || len(config.Grants) > 0
 	if hasRules && !usesTLS(client) {
 		return nil, errors.New("BERTH_REQUIRE_ROLES and BERTH_GRANT need TLS: set BERTH_TLS_CERT, BERTH_TLS_KEY and BERTH_TLS_CA")
 	}
 	trust, err := peertls.Open(config)
 	if errors.Is(err, peertls.ErrNoRole) {
-		return nil, fmt.Errorf("%w: issue it with berth certs --role member, "+
-			"or set BERTH_GRANT to the servers' --grant, or set BERTH_REQUIRE_ROLES=false", err)
+		return nil, fmt.Errorf("%w: issue it with berth certs --role member, or set BERTH_GRANT to the servers' --grant", err)
 	}
 	if _, ok := errors.AsType[*mtls.FileError](err); ok { // the client has loaded all other files
 		return nil, fmt.Errorf("BERTH_TLS_CRL: %w; correct that variable, or unset it", err)
@@ -152,6 +149,19 @@ func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) 
 		return nil, fmt.Errorf("BERTH_GRANT: %w", err)
 	}
 	return trust, nil
+}
+
+// readRequireRoles reports whether BERTH_REQUIRE_ROLES is set. False is an error: the operator expects
+// certificates without a role to have access, and a service that ignored it would lock their holders out.
+func readRequireRoles() (bool, error) {
+	text := strings.TrimSpace(os.Getenv("BERTH_REQUIRE_ROLES"))
+	if text == "" {
+		return false, nil
+	}
+	if required, _ := strconv.ParseBool(text); !required {
+		return false, fmt.Errorf("invalid BERTH_REQUIRE_ROLES %.80q: %w", text, role.ErrAlwaysRequired)
+	}
+	return true, nil
 }
 
 func usesTLS(c lookupclient.Config) bool { return c.TLS != lookupclient.TLSFiles{} }

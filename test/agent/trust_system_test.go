@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net/http"
 	"os"
 	"slices"
@@ -57,38 +56,30 @@ func (l *agentLab) accepts(url, name string) bool {
 
 func TestTrust_Callers(t *testing.T) {
 	t.Parallel()
-	for _, strict := range []bool{false, true} {
-		t.Run(fmt.Sprint("strict=", strict), func(t *testing.T) {
-			t.Parallel()
-			l := newAgentLab(t)
-			for _, args := range []string{"client --role=client", "revoked --role=client", "revoke revoked", "client --role=client --dir=foreign"} {
-				l.certs(strings.Fields(args)...)
+	l := newAgentLab(t)
+	for _, args := range []string{"client --role=client", "revoked --role=client", "revoke revoked", "client --role=client --dir=foreign"} {
+		l.certs(strings.Fields(args)...)
+	}
+	ca, err := mtls.LoadAuthority(l.Path("certs"))
+	l.Must(err)
+	for _, name := range []string{"roleless", "granted"} {
+		_, err := ca.IssueProfile(name, time.Hour, mtls.Profile{})
+		l.Must(err)
+	}
+	flags := []string{"--grant=client=granted", "--require-roles"}
+	server := l.StartServers(1, slices.Concat(l.issue("s1", "--host=127.0.0.1"), flags)...)[0]
+	peer := l.Address()
+	l.StartAgents(1, docService, slices.Concat(l.issue("docs", "--role=member"), flags, []string{docRoute, "--peer-listen", peer})...)
+	for port, url := range map[string]string{"server": "https://" + server.Admin + "/v1/members", "agent": "https://" + peer + "/docs/a"} {
+		for name, want := range map[string]bool{
+			"certs/client": true, "certs/granted": true,
+			"certs/roleless": false, "certs/revoked": false,
+			"foreign/client": false, "": false,
+		} {
+			if got := l.accepts(url, name); got != want {
+				t.Errorf("the %s accepts %q: got %t, want %t", port, name, got, want)
 			}
-			ca, err := mtls.LoadAuthority(l.Path("certs"))
-			l.Must(err)
-			for _, name := range []string{"roleless", "granted"} {
-				_, err := ca.IssueProfile(name, time.Hour, mtls.Profile{})
-				l.Must(err)
-			}
-			flags := []string{"--require-roles=false"}
-			if strict {
-				flags = []string{"--grant=client=granted"}
-			}
-			server := l.StartServers(1, slices.Concat(l.issue("s1", "--host=127.0.0.1"), flags)...)[0]
-			peer := l.Address()
-			l.StartAgents(1, docService, slices.Concat(l.issue("docs", "--role=member"), flags, []string{docRoute, "--peer-listen", peer})...)
-			for port, url := range map[string]string{"server": "https://" + server.Admin + "/v1/members", "agent": "https://" + peer + "/docs/a"} {
-				for name, want := range map[string]bool{
-					"certs/client": true, "certs/granted": true,
-					"certs/roleless": !strict, "certs/revoked": false,
-					"foreign/client": false, "": false,
-				} {
-					if got := l.accepts(url, name); got != want {
-						t.Errorf("the %s accepts %q: got %t, want %t", port, name, got, want)
-					}
-				}
-			}
-		})
+		}
 	}
 }
 

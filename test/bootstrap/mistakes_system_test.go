@@ -102,7 +102,7 @@ var mistakes = map[string]struct {
 	"wrong key":           {set("tls-key", "certs/alice.key"), `exited: .*--tls-`, `exited: .*--tls-`},
 	"no CA":               {omit("tls-ca"), `exited: .*--tls-ca`, `exited: .*--tls-ca`},
 	"second CA":           {ownCA, `unknown authority.*same CA`, `(?s)unknown authority.*--tls-ca`},
-	"no roles":            {set("require-roles", "false"), `--require-roles`, harmless},
+	"no roles":            {set("require-roles", "false"), `exited: .*remove this setting`, `exited: .*remove this setting`},
 	"alone":               {replaceDir(omit("join", "expect")), harmless, `3 separate clusters.*empty --data-dir`},
 	"earlier start alone": {replaceDir(startAlone), harmless, `(?s)3 separate clusters.*once started alone`},
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -28,11 +26,11 @@ const (
 // OpenTrust loads the files that secure the connections between agents. It returns nil without TLS.
 func (c *Config) OpenTrust(log *slog.Logger) (*peertls.Trust, error) {
 	trust, err := peertls.Open(peertls.Config{
-		TLS: c.TLS, CRLFile: c.CRLFile, Grants: c.Grants, RequireRoles: c.RequireRoles, RolesOptional: c.RolesOptional, Logger: log,
+		TLS: c.TLS, CRLFile: c.CRLFile, Grants: c.Grants, RequireRoles: c.RequireRoles, Logger: log,
 	})
 	if errors.Is(err, peertls.ErrNoRole) {
 		return nil, fmt.Errorf("%w: issue it with berth certs --role member (client for a gateway), "+
-			"or pass the servers' --grant, or pass --require-roles=false", err)
+			"or pass the servers' --grant", err)
 	}
 	return trust, err
 }
@@ -83,32 +81,18 @@ func (a *Agent) fetchRevocations(ctx context.Context, client *lookupclient.Clien
 // compareTrust reports in the log and in a metric if the agent may accept a certificate that the
 // servers reject. It returns when ctx is done.
 func (a *Agent) compareTrust(ctx context.Context, cluster apiv1.ClusterClient) {
-	var reported []string
 	for running := true; running; running = ctxtime.Wait(ctx, trustInterval) {
 		server, err := cluster.ServerStatus(ctx, &apiv1.ServerStatusRequest{})
 		if err != nil {
 			continue // the member or the gateway reports that
 		}
-		weaker := a.config.weakerFlags(server.Settings)
-		if len(weaker) > 0 && !slices.Equal(weaker, reported) {
-			a.report.log.Warn("this agent may accept certificates that the servers reject; give it their settings",
-				"flags", strings.Join(weaker, " "), "server", server.Name)
+		// An agent without grants accepts only the roles that certificates state, so it can only be stricter.
+		grants := a.config.Grants
+		isWeaker := len(grants) > 0 && server.Settings["grant"] != role.SummarizeGrants(grants)
+		wasWeaker := a.report.weakerTrust.Swap(isWeaker)
+		if isWeaker && !wasWeaker {
+			a.report.log.Warn("this agent may accept certificates that the servers reject; give it their --grant",
+				"server", server.Name)
 		}
-		a.report.weakerTrust.Store(len(weaker) > 0)
-		reported = weaker
 	}
-}
-
-// weakerFlags returns the flags that differ from a server's settings, unless the difference can only
-// make the agent stricter.
-func (c *Config) weakerFlags(server map[string]string) (flags []string) {
-	if server["require-roles"] == "true" && c.RolesOptional {
-		flags = append(flags, "--require-roles")
-	}
-	agentNeedsStatedRole := !c.RolesOptional && len(c.Grants) == 0
-	serverAdmitsAll := server["require-roles"] == "false" && server["grant"] == role.SummarizeGrants(nil)
-	if server["grant"] != role.SummarizeGrants(c.Grants) && !agentNeedsStatedRole && !serverAdmitsAll {
-		flags = append(flags, "--grant")
-	}
-	return flags
 }

@@ -54,64 +54,54 @@ func TestTrustMetrics(t *testing.T) {
 	})
 }
 
-func TestTrust_WeakerFlags(t *testing.T) {
-	server := func(required string, grants ...string) map[string]string {
-		return map[string]string{"require-roles": required, "grant": role.SummarizeGrants(grants)}
-	}
-	granting := Config{Grants: []string{"client=a", "member=b"}}
-	for name, tt := range map[string]struct {
-		agent  Config
-		server map[string]string
-		want   string
-	}{
-		"equal":               {granting, server("true", "member=b", "client=a"), ""},
-		"no flags":            {Config{}, server("true"), ""},
-		"optional roles":      {Config{RolesOptional: true}, server("true"), "--require-roles"},
-		"more grants":         {granting, server("true", "client=a"), "--grant"},
-		"lacks a demotion":    {Config{RolesOptional: true}, server("false", "reader=a"), "--grant"},
-		"stricter, no grants": {Config{}, server("true", "admin=a"), ""},
-		"lax server":          {granting, server("false"), ""},
-	} {
-		if got := strings.Join(tt.agent.weakerFlags(tt.server), " "); got != tt.want {
-			t.Errorf("%s: got %q, want %q", name, got, tt.want)
-		}
-	}
-}
-
-// scriptedServer responds with the next value of --require-roles. It fails if that is empty.
+// scriptedServer responds with the next list of grants. It fails if that list is nil.
 type scriptedServer struct {
 	apiv1.ClusterClient
-	required chan string
+	grants chan []string
 }
 
 func (s scriptedServer) ServerStatus(context.Context, *apiv1.ServerStatusRequest, ...grpc.CallOption) (*apiv1.ServerStatusResponse, error) {
-	if required := <-s.required; required != "" {
-		return &apiv1.ServerStatusResponse{Settings: map[string]string{"require-roles": required, "grant": role.SummarizeGrants(nil)}}, nil
+	if grants := <-s.grants; grants != nil {
+		return &apiv1.ServerStatusResponse{Settings: map[string]string{"grant": role.SummarizeGrants(grants)}}, nil
 	}
 	return nil, errors.New("unavailable")
 }
 
 func TestTrust_Comparison(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var log strings.Builder
-		a := &Agent{config: Config{RolesOptional: true}, report: newReporter(slog.New(slog.NewTextHandler(&log, nil)))}
-		a.report.addTrustMetrics(nil)
-		server := scriptedServer{required: make(chan string)}
-		go a.compareTrust(t.Context(), server)
-		for i, step := range []struct {
-			required, metric string
-			warnings         int
-		}{{"", "0", 0}, {"true", "1", 1}, {"", "1", 1}, {"true", "1", 1}, {"false", "0", 1}, {"true", "1", 2}} {
-			server.required <- step.required
-			synctest.Wait()
-			w := httptest.NewRecorder()
-			promhttp.HandlerFor(a.Metrics(), promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
-			if want := "\nberth_agent_trust_weaker " + step.metric; !strings.Contains(w.Body.String(), want) {
-				t.Errorf("step %d: the metrics lack %q", i, want)
+	type step struct {
+		serverGrants []string
+		metric       string
+		warnings     int
+	}
+	same, fewer := []string{"member=b", "client=a"}, []string{"client=a"}
+	for name, tt := range map[string]struct {
+		grants []string
+		steps  []step
+	}{
+		"with grants": {
+			[]string{"client=a", "member=b"},
+			[]step{{nil, "0", 0}, {fewer, "1", 1}, {nil, "1", 1}, {fewer, "1", 1}, {same, "0", 1}, {fewer, "1", 2}},
+		},
+		"without grants": {nil, []step{{fewer, "0", 0}}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var log strings.Builder
+			a := &Agent{config: Config{Grants: tt.grants}, report: newReporter(slog.New(slog.NewTextHandler(&log, nil)))}
+			a.report.addTrustMetrics(nil)
+			server := scriptedServer{grants: make(chan []string)}
+			go a.compareTrust(t.Context(), server)
+			for i, step := range tt.steps {
+				server.grants <- step.serverGrants
+				synctest.Wait()
+				w := httptest.NewRecorder()
+				promhttp.HandlerFor(a.Metrics(), promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+				if want := "\nberth_agent_trust_weaker " + step.metric; !strings.Contains(w.Body.String(), want) {
+					t.Errorf("%s, step %d: the metrics lack %q", name, i, want)
+				}
+				if got := strings.Count(log.String(), "--grant"); got != step.warnings {
+					t.Errorf("%s, step %d: got %d warnings, want %d", name, i, got, step.warnings)
+				}
 			}
-			if got := strings.Count(log.String(), "flags=--require-roles"); got != step.warnings {
-				t.Errorf("step %d: got %d warnings, want %d", i, got, step.warnings)
-			}
-		}
-	})
+		})
+	}
 }

@@ -1,10 +1,15 @@
 package servecmd
 
-import "strconv"
+import (
+	"strconv"
 
-// requireRolesValue is the flag --require-roles. It sets two fields, because its default differs from an
-// explicit true: the default allows a process without TLS, whereas true is then an error.
-type requireRolesValue struct{ required, optional *bool }
+	"github.com/berth/berth/internal/role"
+)
+
+// requireRolesValue is the hidden flag --require-roles. With TLS, roles are always required, so true only
+// makes a process without TLS fail. False is an error: the operator expects certificates without a role to
+// have access, and a process that ignored the setting would lock their holders out.
+type requireRolesValue struct{ isSet *bool }
 
 // Set implements [pflag.Value].
 func (v requireRolesValue) Set(text string) error {
@@ -12,12 +17,15 @@ func (v requireRolesValue) Set(text string) error {
 	if err != nil {
 		return err
 	}
-	*v.required, *v.optional = required, !required
+	if !required {
+		return role.ErrAlwaysRequired
+	}
+	*v.isSet = true
 	return nil
 }
 
 // String implements [pflag.Value].
-func (v requireRolesValue) String() string { return strconv.FormatBool(!*v.optional) }
+func (requireRolesValue) String() string { return "true" }
 
 // Type implements [pflag.Value].
 func (requireRolesValue) Type() string { return "bool" }

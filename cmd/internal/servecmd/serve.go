@@ -120,7 +120,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 		"on or off; if off, every lookup goes to the leader; use off if pausing a machine can stop its clock")
 	cli.SetEnum(f, "read-leases", "on", "off")
 	cli.AddTLSFlags(f, &s.config.TLS)
-	addTrustFlags(f, &s.config.CRLFile, requireRolesValue{&s.config.RequireRoles, &s.config.RolesOptional}, &s.config.Grants)
+	addTrustFlags(f, &s.config.CRLFile, &s.config.RequireRoles, &s.config.Grants)
 	f.BoolVar(&s.config.Insecure, "insecure", false, "allow listening on non-loopback addresses without TLS")
 	f.BoolVar(&s.pprof, "pprof", false, "serve Go's profiler at /debug/pprof/ on the HTTP port; with TLS, it needs the role admin")
 	addOTLPFlag(f, &s.otlp)
@@ -135,7 +135,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 		cli.FlagGroup{Title: "Basics", Flags: "name data-dir config check"},
 		cli.FlagGroup{Title: "Addresses", Flags: "raft-addr grpc-addr http-addr advertise allowed-hosts"},
 		cli.FlagGroup{Title: "Cluster", Flags: "join expect slot join-cluster"},
-		cli.FlagGroup{Title: "Security", Flags: "tls-cert tls-key tls-ca tls-crl require-roles grant insecure"},
+		cli.FlagGroup{Title: "Security", Flags: "tls-cert tls-key tls-ca tls-crl grant insecure"},
 		cli.FlagGroup{Title: "Timing", Flags: "timing member-ttl activation-timeout read-lease read-leases"},
 		cli.FlagGroup{Title: "Limits", Flags: "max-placements max-alarms max-connections"},
 		cli.FlagGroup{Title: "Monitoring", Flags: "log-level log-format otlp-endpoint history-mib max-backup-age pprof"},
@@ -144,9 +144,10 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 }
 
 // addTrustFlags adds the flags that decide which certificates of the trusted CAs a port accepts.
-func addTrustFlags(f *pflag.FlagSet, crl *string, requireRoles requireRolesValue, grants *[]string) {
+func addTrustFlags(f *pflag.FlagSet, crl *string, requireRoles *bool, grants *[]string) {
 	f.StringVar(crl, "tls-crl", "", "file with certificate revocation lists; see berth certs revoke (default: ca.crl beside --tls-ca, if it exists)")
-	f.VarPF(requireRoles, "require-roles", "", "refuse certificates that have no role; if false, they have full access").NoOptDefVal = "true"
+	f.VarPF(requireRolesValue{requireRoles}, "require-roles", "", "fail without TLS; false is an error").NoOptDefVal = "true"
+	_ = f.MarkHidden("require-roles")
 	f.StringSliceVar(grants, "grant", nil, "ROLE=PATTERN: give a role to matching certificates that state none; repeatable")
 }
 

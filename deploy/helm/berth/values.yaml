@@ -31,9 +31,7 @@ tls:
   caBundle: {}
   # A revocation list in place of the Secret's ca.crl, in the same form. key defaults to ca.crl.
   crl: {}
-  # Refuse certificates that have no role. If false, they have full access.
-  requireRoles: true
-  # ROLE=PATTERN, for certificates that state no role.
+  # ROLE=PATTERN, for certificates that state no role. A certificate without a role has no access.
   grants: []
 # Run without TLS. Every pod that reaches the servers can then do everything.
 insecure: false

@@ -24,6 +24,7 @@ func TestChart_InvalidValues(t *testing.T) {
 		"insecure=true,config.member_ttl=5s":                      "config.member_ttl is unknown; did you mean member-ttl?",
 		"insecure=true,config.ttl=5s":                             "config.ttl is unknown; the keys are",
 		"insecure=true,resources.limits.memory=1GB":               "1GB is not a quantity",
+		"tls.secretName=s,tls.requireRoles=false":                 "tls.grants; then remove this value",
 		"insecure=true,tls.crl.secretName=s":                      "need TLS",
 		"tls.secretName=s,tls.caBundle.key=k":                     "tls.caBundle: set exactly one of",
 		"insecure=true,backup.enabled=true":                       "set backup.claimName",
@@ -57,7 +58,7 @@ func TestChart_Render(t *testing.T) {
 	} {
 		wantText(t, must(t, helm("template", "insecure=true", tt.values)), tt.want)
 	}
-	wantText(t, must(t, helm("template", "tls.secretName=s,tls.crl.secretName=revoked")),
+	wantText(t, must(t, helm("template", "tls.secretName=s,tls.requireRoles=true,tls.crl.secretName=revoked")),
 		"tls-crl: /etc/berth/crl/ca.crl", "{name: crl, mountPath: /etc/berth/crl,", `secretName: "revoked"`)
 }
 

@@ -67,8 +67,8 @@ func TestInstall_Units(t *testing.T) {
 	m.breakSettings()
 
 	t.Log("an agent warns of weaker roles")
-	m.run("echo 'require-roles: false' >>/etc/berth/agent-tickets.yaml; systemctl restart " + agentUnit)
-	m.awaitLog("that the servers reject.*--require-roles")
+	m.run("echo 'grant: client=guest' >>/etc/berth/agent-tickets.yaml; systemctl restart " + agentUnit)
+	m.awaitLog("that the servers reject.*--grant")
 
 	t.Log("a purge stops and disables the units, and keeps the data")
 	const links = "find /etc/systemd/system -path '*.wants/berth*'"

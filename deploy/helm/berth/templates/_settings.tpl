@@ -76,7 +76,6 @@ tls-ca: {{ include "berth.caPath" . }}
 {{- if .Values.tls.crl }}
 tls-crl: /etc/berth/crl/ca.crl
 {{- end }}
-require-roles: {{ .Values.tls.requireRoles }}
 grant: {{ toJson .Values.tls.grants }}
 {{- end }}
 {{- $memory := ((.Values.resources).limits).memory }}

@@ -5,6 +5,8 @@
 {{- fail "set exactly one of tls.secretName, tls.certManager.issuerRef and insecure=true; see docs/kubernetes.md" -}}
 {{- else if and .Values.insecure (or $tls.caBundle $tls.crl) -}}
 {{- fail "tls.caBundle and tls.crl need TLS, but insecure is true" -}}
+{{- else if eq (toString $tls.requireRoles) "false" -}}
+{{- fail "tls.requireRoles is false, but roles are always required: issue each certificate that has no role again, or give it a role with tls.grants; then remove this value" -}}
 {{- else if $tls.secretName -}}
 {{- $tls.secretName -}}
 {{- else if $tls.certManager.issuerRef -}}

@@ -92,7 +92,8 @@ func issuer(t *testing.T) func(name string, profile mtls.Profile) lookupclient.T
 }
 
 func trustOf(t *testing.T, files lookupclient.TLSFiles) *peertls.Trust {
-	trust, err := peertls.Open(peertls.Config{TLS: files, RolesOptional: true})
+	// The grant lets a certificate without a role connect, so that the service decides about it.
+	trust, err := peertls.Open(peertls.Config{TLS: files, Grants: []string{"member=*"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -258,13 +259,14 @@ func TestEnvironment(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	t.Run("its own certificate needs a role, unless roles are optional", func(t *testing.T) {
+	t.Run("its own certificate needs a role or a grant", func(t *testing.T) {
 		own := issue("granted-shop", mtls.Profile{})
 		t.Setenv("BERTH_TLS_CERT", own.Cert)
 		t.Setenv("BERTH_TLS_KEY", own.Key)
 		want(t, fmt.Sprint(<-run(t.Context(), t, newShop("first"))), "has no role: issue it with berth certs --role member")
 
-		t.Setenv("BERTH_REQUIRE_ROLES", "false")
+		t.Setenv("BERTH_GRANT", "member=granted-shop")
+		t.Setenv("BERTH_REQUIRE_ROLES", "true")
 		s := newShop("first")
 		ctx, cancel := context.WithCancel(t.Context())
 		result := run(ctx, t, s)
@@ -272,6 +274,14 @@ func TestEnvironment(t *testing.T) {
 		want(t, get(trustOf(t, own).Transport(), "https://"+s.PeerListen+"/carts/1/refund"), "200 first refunds")
 		cancel()
 		lab.Must(<-result)
+	})
+	t.Run("roles cannot be made optional", func(t *testing.T) {
+		t.Setenv("BERTH_REQUIRE_ROLES", "false")
+		withoutPeerPort := newShop("first")
+		withoutPeerPort.PeerListen = ""
+		for _, s := range []*service.Service{newShop("first"), withoutPeerPort} {
+			want(t, fmt.Sprint(<-run(t.Context(), t, s)), "then remove this setting")
+		}
 	})
 	for variable, value := range map[string]string{
 		"BERTH_TLS_CERT": t.TempDir() + "/missing", "BERTH_TLS_CRL": member.Key, "BERTH_REQUIRE_ROLES": "yes", "BERTH_GRANT": "client",

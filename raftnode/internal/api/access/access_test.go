@@ -112,7 +112,7 @@ func TestRelay(t *testing.T) {
 }
 
 func TestForwardedCalls(t *testing.T) {
-	g := NewGuard(Config{Roles: role.Policy{Required: true}, Logger: hclog.NewNullLogger(), LogInterval: time.Minute})
+	g := NewGuard(Config{Secure: true, Logger: hclog.NewNullLogger(), LogInterval: time.Minute})
 	info := &grpc.UnaryServerInfo{FullMethod: apiv1.Kinds_SetKind_FullMethodName}
 	handler := func(context.Context, any) (any, error) { return nil, nil }
 	for _, tt := range []struct {

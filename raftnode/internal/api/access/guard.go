@@ -17,6 +17,9 @@ import (
 type Config struct {
 	// Roles decides which role a caller has.
 	Roles role.Policy
+	// Secure indicates that the server uses TLS, so that each caller needs a role. Without TLS, no caller
+	// has a role, and each may do everything.
+	Secure bool
 	// Logger receives the audit log.
 	Logger hclog.Logger
 	// LogInterval is the least time between two logged refusals of one caller and method.
@@ -27,16 +30,11 @@ type Config struct {
 type Guard struct {
 	config   Config
 	refusals *throttle.Limiter[refusalKey]
-	roleless rolelessCallers
 }
 
 // NewGuard returns a Guard.
 func NewGuard(c Config) *Guard {
-	return &Guard{
-		config:   c,
-		refusals: throttle.New[refusalKey](c.LogInterval),
-		roleless: rolelessCallers{refused: map[string]time.Time{}},
-	}
+	return &Guard{config: c, refusals: throttle.New[refusalKey](c.LogInterval)}
 }
 
 // Identify returns the caller that a verified certificate describes.
@@ -48,7 +46,7 @@ func (g *Guard) Identify(c *x509.Certificate) Caller {
 // AdmitServer returns an error unless the holder of a verified certificate may take part in Raft.
 func (g *Guard) AdmitServer(certificate *x509.Certificate) error {
 	switch c := g.Identify(certificate); {
-	case !g.config.Roles.Allows(c.Role, role.Server):
+	case c.Role != role.Server:
 		return fmt.Errorf("%s, but the Raft port needs role server", c.describe())
 	case len(c.Kinds) > 0:
 		return fmt.Errorf("caller %q is limited to kinds, but the Raft port needs all of them", c.ID)
@@ -58,11 +56,8 @@ func (g *Guard) AdmitServer(certificate *x509.Certificate) error {
 
 // authorize checks a call that a client sent to this server.
 func (g *Guard) authorize(c *Caller, method string, req any) error {
-	lacksRole := c.Role == role.None && g.config.Roles.Required
+	lacksRole := c.Role == role.None && g.config.Secure
 	if (c.Unknown || lacksRole) && needed(method) != role.None {
-		if c.ID != "" { // otherwise it has no certificate
-			g.roleless.record(c.ID)
-		}
 		return c.mayNotCall(method)
 	}
 	return c.Authorize(method, req)
@@ -95,8 +90,8 @@ func (g *Guard) Stream(srv any, stream grpc.ServerStream, info *grpc.StreamServe
 }
 
 // UnaryForwarded is the unary interceptor for calls from other servers. It holds a forwarded call
-// to the role that the first server determined. If the caller has no role, it accepts that server's
-// decision to admit it, so that the servers' settings can change one server at a time.
+// to the role that the first server determined. A call without a role is accepted: either the cluster has
+// no TLS, or the other server makes the call for itself.
 func (g *Guard) UnaryForwarded(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
 	o, call := originOf(ctx), &auditedCall{method: info.FullMethod, req: req}
 	if err = o.Authorize(info.FullMethod, req); err == nil {
