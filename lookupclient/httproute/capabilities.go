@@ -15,9 +15,6 @@ const (
 // capabilitiesOf follows Unwrap, as [http.ResponseController] does. A controller would otherwise
 // flush or hijack behind the router's back.
 func capabilitiesOf(w http.ResponseWriter) (c capabilities) {
-	if reporting, ok := w.(*reportingWriter); ok {
-		w = reporting.ResponseWriter // it can flush only if that one can
-	}
 	if _, ok := w.(http.Pusher); ok {
 		c |= canPush
 	}

@@ -2,6 +2,7 @@ package httproute
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"github.com/berth/berth/internal/httpproxy"
@@ -17,32 +18,42 @@ const (
 	passesOnce passage = iota
 	// passesAround needs Outermost: see relay.go.
 	passesAround
-	// passesAsPart is for a request that the application has made itself, as a part of its own response.
+	// passesAsPart is for a response that is only a part of the application's own: the application has made
+	// the request itself, or has begun to respond. See acceptencoding.go.
 	passesAsPart
-	// passesTwice is what remains: see twice.go.
-	passesTwice
 )
 
-// writtenBare is the value of headerWritten if no middleware of the owner has wrapped the writer.
-const writtenBare = "bare"
+var errNeedsOutermost = errors.New("middleware around the router may change a forwarded response twice: " +
+	"wrap the server's handler in httproute.Outermost, and pass on the request's context")
+
+// An owner responds with this header and value if the forwarder has asked, and no middleware of the owner
+// has wrapped the writer.
+const (
+	headerWritten = "Berth-Written"
+	writtenBare   = "bare"
+)
 
 // addedLengthMax is the longest body to which a server of net/http adds a Content-Length by itself.
 const addedLengthMax = 4096
 
-func (fw *forwarder) choosePassage(w http.ResponseWriter, req *http.Request) passage {
+// choosePassage returns errNeedsOutermost if middleware has wrapped the writer, and the response has no way
+// around that middleware.
+func (fw *forwarder) choosePassage(w http.ResponseWriter, req *http.Request) (passage, error) {
 	b := boundaryOf(req)
-	_, ofAgent := fw.router.Transport.(*httpproxy.Transport) // its wrappers only count bytes
+	_, ofAgent := fw.router.Transport.(*httpproxy.Transport)  // its wrappers only count bytes
+	_, isRecorder := w.(interface{ Result() *http.Response }) // a test calls the handler with httptest's recorder
+	isOwnRequest := req.RequestURI == ""                      // only a server sets that field
 	switch {
 	case !fw.peer || ofAgent:
-		return passesOnce
+		return passesOnce, nil
 	case b.canRelay(req):
-		return passesAround
+		return passesAround, nil
 	case isServerWriter(w):
-		return passesOnce
-	case req.RequestURI == "" || (b != nil && req.RequestURI != b.uri):
-		return passesAsPart
+		return passesOnce, nil
+	case b != nil || isOwnRequest || isRecorder:
+		return passesAsPart, nil
 	}
-	return passesTwice
+	return 0, errNeedsOutermost
 }
 
 // prepareRelay applies what the boundary knows of the request, and returns the user's address.
@@ -63,7 +74,7 @@ func (f *forwarding) setAcceptEncoding(out http.Header) {
 		if arrived := boundaryOf(f.in).acceptEncoding; arrived != nil {
 			out["Accept-Encoding"] = arrived // some middleware removes it
 		}
-	case passesAsPart, passesTwice:
+	case passesAsPart:
 		hideAcceptEncoding(out)
 	}
 }
@@ -72,24 +83,15 @@ func (f *forwarding) setAcceptEncoding(out http.Header) {
 func (f *forwarding) beginPassage(resp *http.Response) error {
 	defer delete(resp.Header, headerWritten)
 	outermost := f.w
-	switch f.passage {
-	case passesAround:
-		if resp.Header.Get(headerWritten) == writtenBare {
-			break // the owner's port lacks the middleware, so the response must pass this one
-		}
+	// If the owner's port lacks the middleware, the response must pass this process's.
+	isOwnerBare := resp.Header.Get(headerWritten) == writtenBare
+	if f.passage == passesAround && !isOwnerBare {
 		b := boundaryOf(f.in)
 		f.relay = b.beginRelay(f.w, f.in)
 		if f.relay == nil {
 			return f.in.Context().Err() // if that is nil, the middleware has begun a response of its own
 		}
 		f.responseWriter, outermost = f.relay, b.server
-	case passesTwice:
-		if err := checkUnchanged(f.in, resp, f.isMarked); err != nil {
-			return err
-		}
-		if len(resp.Header["Set-Cookie"]) > 0 {
-			f.responseWriter = &cookieGuard{ResponseWriter: f.w, req: f.in}
-		}
 	}
 	// Middleware that compresses need not delete a length that no handler sets. This server adds it again.
 	mayBeAdded := resp.ContentLength <= addedLengthMax && f.in.Method != http.MethodHead

@@ -173,12 +173,11 @@ func TestMiddleware(t *testing.T) {
 	source, err := earlier.Output()
 	check(t, err)
 	released := buildPages(t, strings.TrimSpace(string(source)), "main.go", "middleware.go")
-	current := buildPages(t, proctest.RepoPath("."), "main.go", "middleware.go", "outermost.go")
+	current := buildPages(t, proctest.RepoPath("."), "main.go", "middleware.go")
 	c := startCluster(t)
 	fail := func(t *testing.T) func(string, observation, string) {
 		return func(what string, _ observation, diff string) { t.Errorf("%s:\n%s", what, diff) }
 	}
-	showsAddress := func(path string) bool { return strings.Contains(path, "/address") }
 
 	for _, config := range []pagesConfig{{"one-port", "service", false}, {"two-ports", "service", true}, {"own-server", "outermost", false}} {
 		t.Run(config.kind+": a hop changes nothing", func(t *testing.T) {
@@ -209,30 +208,23 @@ func TestMiddleware(t *testing.T) {
 		if config.hasPeerPort {
 			continue
 		}
-		t.Run(config.kind+": an owner of the last release changes only the address", func(t *testing.T) {
-			config.kind = "old-" + config.kind
-			owner, other := c.startPair(t, released, current, config)
-			for _, path := range pagePaths() {
-				if !showsAddress(path) {
+		t.Run(config.kind+": a hop from or to the last release changes nothing", func(t *testing.T) {
+			for name, programs := range map[string][2]string{"old-owner": {released, current}, "old-forwarder": {current, released}} {
+				mixed := pagesConfig{kind: name + "-" + config.kind, server: config.server}
+				owner, other := c.startPair(t, programs[0], programs[1], mixed)
+				for _, path := range pagePaths() {
 					compareHop(t, owner, other.address, path, nil, fail(t))
 				}
 			}
 		})
 	}
 
-	t.Run("without Outermost, a hop changes nothing or fails", func(t *testing.T) {
-		owner, other := c.startPair(t, current, current, pagesConfig{kind: "bare", server: "bare"})
-		mayFail := regexp.MustCompile(`^/(envelope|footer|token)/|caches.*cached by the owner`)
-		for _, path := range pagePaths() {
-			compareHop(t, owner, other.address, path, []string{"header X-Checked-Address"}, func(what string, got observation, diff string) {
-				hasFailed := got["status"] == "502" || got["status"] == "no response" || strings.HasSuffix(got["body"], "unexpected EOF")
-				if !hasFailed || !mayFail.MatchString(what) {
-					t.Errorf("%s:\n%s", what, diff)
-				}
-			})
-		}
-		if log := other.Log(); !strings.Contains(log, "httproute.Outermost") {
-			t.Errorf("got the log %q, want the name of the missing call", log)
+	t.Run("a deployment that adds Outermost fails no request", func(t *testing.T) {
+		owner := c.startPages(t, current, pagesConfig{kind: "added", server: "outermost"})
+		getPage(t, owner.address, "/none/short/1", acceptsGzip)
+		other := c.startPages(t, released, pagesConfig{kind: "added", server: "bare"})
+		for _, path := range []string{"/none/long/", "/logs/short/", "/logs/long/", "/chi/long/", "/early/long/"} {
+			compareHop(t, owner, other.address, path, nil, fail(t))
 		}
 	})
 }

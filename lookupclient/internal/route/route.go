@@ -28,7 +28,7 @@ const HopsMax = 16
 const attemptBytesMax = 64
 
 // Route is the routing header of a request. Its text is
-// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;wait=MS;hint;report;bare;sig=MAC;attempt=ID;mark".
+// "kind/key;epoch=N;hops=N;chain=N.N;turns=N.N;client=ADDRESS;wait=MS;hint;bare;sig=MAC;attempt=ID;mark".
 // It is one header because each one adds measurably to a call over loopback.
 type Route struct {
 	Identity placement.Identity
@@ -43,8 +43,6 @@ type Route struct {
 	Wait time.Duration
 	// WantsHint indicates that the sender wants the owner's number; see [Owners].
 	WantsHint bool
-	// WantsReport indicates that the sender wants to know what the handler has written.
-	WantsReport bool
 	// AsksIfBare indicates that the sender wants to know whether no middleware wraps the handler's writer.
 	AsksIfBare bool
 }
@@ -56,13 +54,12 @@ type Buffer [160]byte
 
 // Outgoing is what all attempts of a request have in their headers.
 type Outgoing struct {
-	Hops        int
-	Client      string    // empty unless it is a user's request
-	Deadline    time.Time // when the sender stops waiting for an owner; may be zero
-	WantsHint   bool
-	WantsReport bool
-	AsksIfBare  bool
-	Key         *Key // signs the header, unless it is nil
+	Hops       int
+	Client     string    // empty unless it is a user's request
+	Deadline   time.Time // when the sender stops waiting for an owner; may be zero
+	WantsHint  bool
+	AsksIfBare bool
+	Key        *Key // signs the header, unless it is nil
 }
 
 // Encode returns the header for a new attempt, and the attempt's ID. It asks for a mark. The results
@@ -80,9 +77,6 @@ func (buf *Buffer) Encode(ctx context.Context, id placement.Identity, epoch plac
 	b = appendWait(b, o.Deadline)
 	if o.WantsHint {
 		b = append(b, ";hint"...)
-	}
-	if o.WantsReport {
-		b = append(b, ";report"...)
 	}
 	if o.AsksIfBare {
 		b = append(b, ";bare"...)
@@ -124,8 +118,6 @@ func Parse(values []string) (r Route, err error) {
 			r.Wait = parseWait(value)
 		case name == "hint":
 			r.WantsHint = true
-		case name == "report":
-			r.WantsReport = true
 		case name == "bare":
 			r.AsksIfBare = true
 		case name == "mark":
