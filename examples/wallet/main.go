@@ -63,7 +63,7 @@ func newService(ctx context.Context, db *sql.DB, secret string) (*service.Servic
 	if err != nil {
 		return nil, err
 	}
-	s.Host("wallet", wallets.Kind(lookupclient.Kind{Alarm: b.sendOutbox}))
+	s.Host("wallet", wallets.Kind(lookupclient.Kind{}))
 	s.Handle("GET /wallets/{key}/balance", "wallet", b.serveBalance)
 	s.Handle("POST /wallets/{key}/payments", "wallet", b.servePayment)
 	s.Handler = func(routes *http.ServeMux) http.Handler { return authenticate(secret, routes) }

@@ -18,7 +18,6 @@ const (
 )
 
 type bank struct {
-	db       *sql.DB
 	wallets  *lookupclient.State[wallet]
 	payments *sqlstate.Once[wallet, outcome]
 }
@@ -28,17 +27,15 @@ func openBank(ctx context.Context, db *sql.DB, wallets *lookupclient.State[walle
 	if err != nil {
 		return nil, err
 	}
-	b := &bank{db: db, wallets: wallets, payments: payments}
+	b := &bank{wallets: wallets, payments: payments}
 	lookupclient.HandleMessage(wallets, "credit", b.credit)
-	return b, ensurePayers(ctx, db)
+	return b, nil
 }
 
 type wallet struct {
 	Balance  int64
 	Sent     int64             // the number of payments
 	Receipts sqlstate.Receipts `json:",omitempty"`
-
-	outboxFields
 }
 
 func walletOf(user string) placement.Identity { return placement.Identity{Kind: "wallet", Key: user} }
@@ -51,8 +48,7 @@ type payment struct {
 
 // credit is the message to the payee.
 type credit struct {
-	Amount       int64
-	OutboxNumber int64 `json:",omitempty"` // see outbox.go
+	Amount int64
 }
 
 // outcome is the result of a request. A refusal is no error, so that each repetition gets it too.
@@ -95,9 +91,6 @@ func (b *bank) payWithoutKey(ctx context.Context, a *lookupclient.Activation, p 
 
 // debit takes the amount from the payer, and stores the message to the payee in the same write.
 func (b *bank) debit(w *wallet, key *lookupclient.Key, p payment) (outcome, error) {
-	if err := b.makeRoom(w, key.Identity().Key); err != nil {
-		return outcome{}, err
-	}
 	if p.To == key.Identity().Key {
 		return outcome{Refusal: "a wallet cannot pay itself"}, nil
 	}
@@ -110,11 +103,7 @@ func (b *bank) debit(w *wallet, key *lookupclient.Key, p payment) (outcome, erro
 }
 
 // credit adds a payment to the payee's balance. berth stores that exactly once for each message.
-func (b *bank) credit(w *wallet, key *lookupclient.Key, m lookupclient.Message[credit]) error {
-	payee := key.Identity().Key
-	if isRepeated, err := b.wasCredited(w, payee, m); isRepeated || err != nil {
-		return err
-	}
+func (b *bank) credit(w *wallet, _ *lookupclient.Key, m lookupclient.Message[credit]) error {
 	w.Balance += m.Args.Amount
-	return b.makeRoom(w, payee)
+	return nil
 }

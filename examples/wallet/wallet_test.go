@@ -150,3 +150,24 @@ func TestRequests_Rejected(t *testing.T) {
 		}
 	}
 }
+
+// A stored field that the type lacks may hold money, so the wallet must not load without it. That is why the
+// example has no schema number: a higher number would drop such a field.
+func TestWallet_UnknownFieldIsNotDropped(t *testing.T) {
+	db := openDatabase(t)
+	first, _ := startWalletsOn(t, db)
+	const withTransfer = `{"Balance":-5,"Sent":1,"Outbox":[{"From":"ann","To":"bob","Number":1,"Amount":5}]}`
+	const insert = "INSERT INTO berth_state VALUES ('wallet/ann', 0, 0, $1), ('wallet/bob', 0, 0, $2)"
+	if _, err := db.Exec(insert, withTransfer, `{"Balance":7,"Sent":0}`); err != nil {
+		t.Fatal(err)
+	}
+	awaitBalance(t, first.URL, "bob", 7)
+	if _, err := call(first.URL, "ann", "/payments", `{"to": "bob", "amount": 1}`); err == nil {
+		t.Error("a wallet with an unknown field has made a payment")
+	}
+	var stored string
+	err := db.QueryRow("SELECT value FROM berth_state WHERE identity = 'wallet/ann'").Scan(&stored)
+	if err != nil || stored != withTransfer {
+		t.Errorf("got the row %s, %v; want it unchanged", stored, err)
+	}
+}
