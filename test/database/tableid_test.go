@@ -55,7 +55,7 @@ func isOtherTable(err error) bool {
 func TestTableID_OtherDatabaseFailsToJoin(t *testing.T) {
 	withFleet(t, func(t *testing.T, f fleet) {
 		original, other := f.newDatabase(), f.newDatabase()
-		check(t, f.join("silent", direct(other.start(t)))) // like one of 0.13.0, it announces no ID
+		check(t, f.join("silent", direct(other.start(t)))) // it announces no ID
 		check(t, f.join("first", original.start(t)))
 		check(t, f.join("second", original.start(t)))
 		if err := f.join("stray", other.start(t)); !isOtherTable(err) || !strings.Contains(err.Error(), "first") {
@@ -125,7 +125,7 @@ func TestTableID_Row(t *testing.T) {
 	runCases(t, stores, map[string]func(*testing.T, *site){
 		"processes agree": func(t *testing.T, site *site) {
 			site.start(t)
-			site.exec(t, "DELETE FROM berth_state") // as release 0.13.0 has made the table
+			site.exec(t, "DELETE FROM berth_state") // as early releases have made the table
 			ids := make([]string, 4)
 			forAll(len(ids), func(i int) error {
 				ids[i] = site.start(t).Store.ID()

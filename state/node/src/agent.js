@@ -28,10 +28,7 @@ import { TEST_EPOCH } from "./memory.js";
 export function findAgent() {
   const { BERTH_LINK_URL: url, BERTH_AGENT_RUN: run } = process.env;
   if (!url && run) {
-    throw new TypeError(
-      "this berth-state needs a newer berth agent, which sets BERTH_LINK_URL: " +
-      'see the upgrade step "Upgrade the agent before the library" in berth\'s CHANGELOG.md',
-    );
+    throw new TypeError("this berth-state needs a newer berth agent, which sets BERTH_LINK_URL: upgrade the agent before the library");
   }
   return url ? new URL(url) : undefined;
 }

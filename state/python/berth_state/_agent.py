@@ -36,8 +36,8 @@ def find_agent() -> str | None:
     url = os.environ.get("BERTH_LINK_URL")
     if not url and os.environ.get("BERTH_AGENT_RUN"):
         raise TypeError(
-            "this berth-state needs a newer berth agent, which sets BERTH_LINK_URL: see the "
-            'upgrade step "Upgrade the agent before the library" in berth\'s CHANGELOG.md'
+            "this berth-state needs a newer berth agent, which sets BERTH_LINK_URL: "
+            "upgrade the agent before the library"
         )
     return url or None
 

@@ -12,7 +12,6 @@ var deadlineOptionTraps = []trap{
 	{"deadline-two-tables", all, withDeadline(twoTables)},
 	{"deadline-two-databases", all, withDeadline(twoDatabases)},
 	{"deadline-last-used", all, alarmOfLastUsed},
-	{"deadline-route", all, withDeadline(alarmRoute)},
 	{"deadline-migrate", all, migratedDeadline},
 	{"deadline-lazy", threads, lazyDeadline},
 	{"deadline-close", all, withDeadline(closeDuringCallback)},
@@ -43,17 +42,6 @@ func alarmOfLastUsed(s *session) {
 		d.set(soon + int64(i))
 		d.do("alarm").wantValue(map[string]any{"next": (soon + int64(i)) * 1000})
 	}
-}
-
-// A service of 0.13.0 still has the route.
-func alarmRoute(d *timed) {
-	d.set(past, "a")
-	hook := d.do("alarm")
-	d.do("awaitCallback").wantValue(due(past, "a"))
-	c := &callback{session: d.session}
-	c.delete().wantSuccess()
-	c.end()
-	hook.wantValue(map[string]any{"next": nil})
 }
 
 // The table's name is the same, and its new ID stands for another database.

@@ -130,7 +130,7 @@ func linkAfterFork(d *timed) {
 
 func oldAgent(s *session) {
 	s = s.sources.startSubjectWith(s.t, s.driver, s.ownDatabases(), "BERTH_AGENT_RUN=1").newSession(s.t, s.table)
-	s.open("").wantError("TypeError: .*Upgrade the agent before the library")
+	s.open("").wantError("TypeError: .*upgrade the agent before the library")
 	s.inMemory("cart/1").add("a").wantItems("a")
 }
 
