@@ -81,7 +81,7 @@ function draw({ kinds, more, byMember, rebalancer }, status, text) {
     ["Live members", (k) => count(k.members), "number"],
     ["Spread", (k) => (k.spread ? [h("span", { class: `badge ${k.spread.tone}` }, k.spread.word.toLowerCase()), k.byRequests && h("small", {}, "of requests")] : "–")],
     ["Fullest member", ({ spread }) => (spread ? [memberLink(spread.fullest.name), shareBar(spread.fullest, end)] : "–"), "text fullest"],
-    ["Failed in 5 min", (k) => (reportsFailures(status) ? count(failed(k)) : "–"), "number"],
+    ["Failed in 5 min", (k) => (status ? count(failed(k)) : "–"), "number"],
     ["Strategy", (k) => [k.strategy, h("small", {}, h("bdi", {}, constraints(k).join(", ")))]],
     ["Rebalancer", (k) => (k.rebalance ? balanceBadge(k.balance) : muted("off"))],
   ];
@@ -105,18 +105,12 @@ function constraints(k) {
 }
 
 /**
- * An old leader reports no failures.
- * @param {Status | undefined} status
- */
-const reportsFailures = (status) => status?.generation !== undefined;
-
-/**
  * @param {Status | undefined} status
  * @param {(kind: string) => boolean} selects
  */
 export function failuresCard(status, selects) {
-  if (!reportsFailures(status)) return null;
-  const failures = (status?.failures ?? []).filter((f) => selects(f.kind ?? ""));
+  if (!status) return null;
+  const failures = (status.failures ?? []).filter((f) => selects(f.kind ?? ""));
   /** @type {Column<Failures>[]} */
   const columns = [
     ["Kind", (f) => (f.kind ? kindLink(f.kind) : muted("not known")), "text"],

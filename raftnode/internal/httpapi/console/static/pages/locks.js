@@ -77,8 +77,7 @@ function names(lock, held) {
 function drawList({ locks = [], nextPageToken }, params, total) {
   const prefix = params.get("prefix") ?? "";
   const paged = params.get("page") || nextPageToken;
-  const matching = locks.filter((l) => l.name.startsWith(prefix)); // an old leader ignores the prefix
-  if (matching.length === 0 && !paged) return empty("No lock ", prefix && ["that starts with ", userText(prefix), " "], "has a holder or a waiter.");
+  if (locks.length === 0 && !paged) return empty("No lock ", prefix && ["that starts with ", userText(prefix), " "], "has a holder or a waiter.");
   /** @type {Column<Lock>[]} */
   const columns = [
     ["Lock", (l) => lockLink(l.name), "text"],
@@ -88,8 +87,8 @@ function drawList({ locks = [], nextPageToken }, params, total) {
     ["Oldest claim", (l) => age(l.claims?.[0]?.claimed), "number"],
   ];
   return card(
-    paged || prefix ? `${count(matching.length)} of ${plural(total, "lock")}` : plural(locks.length, "lock"),
-    table("Locks", columns, matching),
+    paged || prefix ? `${count(locks.length)} of ${plural(total, "lock")}` : plural(locks.length, "lock"),
+    table("Locks", columns, locks),
     pager("locks", params, nextPageToken),
   );
 }

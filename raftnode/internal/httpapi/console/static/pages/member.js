@@ -46,11 +46,10 @@ export function openMember({ root, params, signal }) {
  * @param {AbortSignal} signal
  */
 async function load(name, level, signal) {
-  const [{ members, read }, counts] = await Promise.all([
+  const [{ members: incarnations, read }, counts] = await Promise.all([
     listMembers({ name, level }, signal),
     countPlacements({ member: name, by: ["kind", "member"], level }, signal),
   ]);
-  const incarnations = members.filter((m) => m.name === name); // an old leader ignores the name
   observeDrains(incarnations);
   return { incarnations, counts, read };
 }

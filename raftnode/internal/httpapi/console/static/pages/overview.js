@@ -141,7 +141,7 @@ function backupText(s) {
 }
 
 /**
- * Describes the feature level, and what finalizing an upgrade would do. An old leader reports neither.
+ * Describes the feature level, and what finalizing an upgrade would do.
  * @param {Status} s
  */
 function featureLevel({ featureLevel: level, pendingUpgrade: pending }) {
