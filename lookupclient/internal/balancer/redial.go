@@ -7,7 +7,8 @@ import (
 
 // This file spreads the TLS handshakes with a server that returns. gRPC redials at once and then every
 // second, so that server would get those of all clients together, just when the members need the CPU time.
-// A server cannot tell these connections from a member's, and one of 0.13.0 does not recover from such a crowd.
+// The server's own queue for handshakes cannot put the members first, because it cannot tell their
+// connections from those of other clients.
 
 const (
 	// failoverTime is how long a failover may keep the servers and the members busy.
