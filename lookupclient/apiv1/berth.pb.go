@@ -496,7 +496,7 @@ func (x AlarmReport_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AlarmReport_Type.Descriptor instead.
 func (AlarmReport_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122, 0}
 }
 
 type Warning_Code int32
@@ -595,7 +595,7 @@ func (x Warning_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Warning_Code.Descriptor instead.
 func (Warning_Code) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 0}
 }
 
 type LockChange_Type int32
@@ -647,7 +647,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
 }
 
 type SnapshotChange_Type int32
@@ -705,7 +705,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -772,7 +772,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163, 0}
 }
 
 type PlacementEvent_Type int32
@@ -835,7 +835,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166, 0}
 }
 
 type WatchReset_Why int32
@@ -895,7 +895,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170, 0}
 }
 
 type Event_Type int32
@@ -1048,7 +1048,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175, 0}
 }
 
 type Identity struct {
@@ -8398,7 +8398,6 @@ type FromMember struct {
 	//	*FromMember_Cordon
 	//	*FromMember_Starting
 	//	*FromMember_Started
-	//	*FromMember_Overflow
 	//	*FromMember_DeclareStopped
 	//	*FromMember_AlarmReports
 	Message       isFromMember_Message `protobuf_oneof:"message"`
@@ -8542,15 +8541,6 @@ func (x *FromMember) GetStarted() *Started {
 	return nil
 }
 
-func (x *FromMember) GetOverflow() *Overflow {
-	if x != nil {
-		if x, ok := x.Message.(*FromMember_Overflow); ok {
-			return x.Overflow
-		}
-	}
-	return nil
-}
-
 func (x *FromMember) GetDeclareStopped() *DeclareStopped {
 	if x != nil {
 		if x, ok := x.Message.(*FromMember_DeclareStopped); ok {
@@ -8617,10 +8607,6 @@ type FromMember_Started struct {
 	Started *Started `protobuf:"bytes,10,opt,name=started,proto3,oneof"`
 }
 
-type FromMember_Overflow struct {
-	Overflow *Overflow `protobuf:"bytes,80,opt,name=overflow,proto3,oneof"`
-}
-
 type FromMember_DeclareStopped struct {
 	DeclareStopped *DeclareStopped `protobuf:"bytes,81,opt,name=declare_stopped,json=declareStopped,proto3,oneof"`
 }
@@ -8650,8 +8636,6 @@ func (*FromMember_Cordon) isFromMember_Message() {}
 func (*FromMember_Starting) isFromMember_Message() {}
 
 func (*FromMember_Started) isFromMember_Message() {}
-
-func (*FromMember_Overflow) isFromMember_Message() {}
 
 func (*FromMember_DeclareStopped) isFromMember_Message() {}
 
@@ -9438,53 +9422,6 @@ func (x *Started) GetHeld() []*Held {
 	return nil
 }
 
-// Overflow lists activations that the member has started out of order and beyond its limit, because
-// the running ones may be waiting for them. The leader treats it like Started. Only members of
-// 0.13.0 send it.
-type Overflow struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Held          []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Overflow) Reset() {
-	*x = Overflow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Overflow) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Overflow) ProtoMessage() {}
-
-func (x *Overflow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Overflow.ProtoReflect.Descriptor instead.
-func (*Overflow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
-}
-
-func (x *Overflow) GetHeld() []*Held {
-	if x != nil {
-		return x.Held
-	}
-	return nil
-}
-
 // DeclareStopped asserts that nothing acts any longer for an earlier incarnation with the member's
 // name. The leader then expires it without waiting for its lease, unless it is connected. The
 // member repeats the message until it gets DeclaredStopped.
@@ -9497,7 +9434,7 @@ type DeclareStopped struct {
 
 func (x *DeclareStopped) Reset() {
 	*x = DeclareStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9509,7 +9446,7 @@ func (x *DeclareStopped) String() string {
 func (*DeclareStopped) ProtoMessage() {}
 
 func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9522,7 +9459,7 @@ func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareStopped.ProtoReflect.Descriptor instead.
 func (*DeclareStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *DeclareStopped) GetIncarnation() uint64 {
@@ -9545,7 +9482,7 @@ type DeclaredStopped struct {
 
 func (x *DeclaredStopped) Reset() {
 	*x = DeclaredStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9557,7 +9494,7 @@ func (x *DeclaredStopped) String() string {
 func (*DeclaredStopped) ProtoMessage() {}
 
 func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9570,7 +9507,7 @@ func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclaredStopped.ProtoReflect.Descriptor instead.
 func (*DeclaredStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *DeclaredStopped) GetIncarnation() uint64 {
@@ -9619,7 +9556,7 @@ type ToMember struct {
 
 func (x *ToMember) Reset() {
 	*x = ToMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9631,7 +9568,7 @@ func (x *ToMember) String() string {
 func (*ToMember) ProtoMessage() {}
 
 func (x *ToMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9644,7 +9581,7 @@ func (x *ToMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToMember.ProtoReflect.Descriptor instead.
 func (*ToMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ToMember) GetMessage() isToMember_Message {
@@ -9868,12 +9805,12 @@ type Welcome struct {
 	// The cluster's servers, so that a member with one address can leave that server before its first
 	// Alive.
 	Servers *Servers `protobuf:"bytes,7,opt,name=servers,proto3" json:"servers,omitempty"`
-	// Always true. Without it, a member of 0.13.0 sends no AlarmReports.
+	// Always true. A member may wait for it before it sends AlarmReports.
 	KnowsAlarms bool `protobuf:"varint,60,opt,name=knows_alarms,json=knowsAlarms,proto3" json:"knows_alarms,omitempty"`
 	// Set if the lists have another digest than revocations_digest of the request.
 	Revocations *Revocations `protobuf:"bytes,61,opt,name=revocations,proto3" json:"revocations,omitempty"`
 	// A secret for each of the member's kinds. With it, the members of a kind sign the requests that they
-	// send each other. A leader of 0.13.0 sends none.
+	// send each other.
 	PeerKeys      map[string][]byte `protobuf:"bytes,62,rep,name=peer_keys,json=peerKeys,proto3" json:"peer_keys,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9881,7 +9818,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9893,7 +9830,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9906,7 +9843,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Welcome) GetIncarnation() uint64 {
@@ -9999,7 +9936,7 @@ type Alive struct {
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10011,7 +9948,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10024,7 +9961,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Alive) GetNonce() uint64 {
@@ -10073,7 +10010,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10085,7 +10022,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10098,7 +10035,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Gone) GetReason() string {
@@ -10119,7 +10056,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10131,7 +10068,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10144,7 +10081,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Activate) GetHeld() []*Held {
@@ -10166,7 +10103,7 @@ type Owned struct {
 
 func (x *Owned) Reset() {
 	*x = Owned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10178,7 +10115,7 @@ func (x *Owned) String() string {
 func (*Owned) ProtoMessage() {}
 
 func (x *Owned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10191,7 +10128,7 @@ func (x *Owned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owned.ProtoReflect.Descriptor instead.
 func (*Owned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Owned) GetHeld() []*Held {
@@ -10212,7 +10149,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10224,7 +10161,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10237,7 +10174,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Stop) GetHeld() []*Held {
@@ -10261,7 +10198,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10273,7 +10210,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10286,7 +10223,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Outcome) GetOutcomes() []*HeldOutcome {
@@ -10317,7 +10254,7 @@ type HeldOutcome struct {
 
 func (x *HeldOutcome) Reset() {
 	*x = HeldOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10329,7 +10266,7 @@ func (x *HeldOutcome) String() string {
 func (*HeldOutcome) ProtoMessage() {}
 
 func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10342,7 +10279,7 @@ func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldOutcome.ProtoReflect.Descriptor instead.
 func (*HeldOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *HeldOutcome) GetHeld() *Held {
@@ -10392,7 +10329,7 @@ type AlarmOrders struct {
 
 func (x *AlarmOrders) Reset() {
 	*x = AlarmOrders{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10404,7 +10341,7 @@ func (x *AlarmOrders) String() string {
 func (*AlarmOrders) ProtoMessage() {}
 
 func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10417,7 +10354,7 @@ func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOrders.ProtoReflect.Descriptor instead.
 func (*AlarmOrders) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *AlarmOrders) GetOrders() []*AlarmOrder {
@@ -10438,7 +10375,7 @@ type AlarmOrder struct {
 
 func (x *AlarmOrder) Reset() {
 	*x = AlarmOrder{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10450,7 +10387,7 @@ func (x *AlarmOrder) String() string {
 func (*AlarmOrder) ProtoMessage() {}
 
 func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10463,7 +10400,7 @@ func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOrder.ProtoReflect.Descriptor instead.
 func (*AlarmOrder) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *AlarmOrder) GetHeld() *Held {
@@ -10493,7 +10430,7 @@ type AlarmReports struct {
 
 func (x *AlarmReports) Reset() {
 	*x = AlarmReports{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10505,7 +10442,7 @@ func (x *AlarmReports) String() string {
 func (*AlarmReports) ProtoMessage() {}
 
 func (x *AlarmReports) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10518,7 +10455,7 @@ func (x *AlarmReports) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmReports.ProtoReflect.Descriptor instead.
 func (*AlarmReports) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *AlarmReports) GetReports() []*AlarmReport {
@@ -10547,7 +10484,7 @@ type AlarmReport struct {
 
 func (x *AlarmReport) Reset() {
 	*x = AlarmReport{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10559,7 +10496,7 @@ func (x *AlarmReport) String() string {
 func (*AlarmReport) ProtoMessage() {}
 
 func (x *AlarmReport) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10572,7 +10509,7 @@ func (x *AlarmReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmReport.ProtoReflect.Descriptor instead.
 func (*AlarmReport) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *AlarmReport) GetType() AlarmReport_Type {
@@ -10620,7 +10557,7 @@ type AlarmOutcomes struct {
 
 func (x *AlarmOutcomes) Reset() {
 	*x = AlarmOutcomes{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10632,7 +10569,7 @@ func (x *AlarmOutcomes) String() string {
 func (*AlarmOutcomes) ProtoMessage() {}
 
 func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10645,7 +10582,7 @@ func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOutcomes.ProtoReflect.Descriptor instead.
 func (*AlarmOutcomes) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *AlarmOutcomes) GetOutcomes() []*AlarmOutcome {
@@ -10677,7 +10614,7 @@ type AlarmOutcome struct {
 
 func (x *AlarmOutcome) Reset() {
 	*x = AlarmOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10689,7 +10626,7 @@ func (x *AlarmOutcome) String() string {
 func (*AlarmOutcome) ProtoMessage() {}
 
 func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10702,7 +10639,7 @@ func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOutcome.ProtoReflect.Descriptor instead.
 func (*AlarmOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *AlarmOutcome) GetNonce() uint64 {
@@ -10751,7 +10688,7 @@ type Redirect struct {
 
 func (x *Redirect) Reset() {
 	*x = Redirect{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10763,7 +10700,7 @@ func (x *Redirect) String() string {
 func (*Redirect) ProtoMessage() {}
 
 func (x *Redirect) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10776,7 +10713,7 @@ func (x *Redirect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redirect.ProtoReflect.Descriptor instead.
 func (*Redirect) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Redirect) GetServer() string {
@@ -10804,7 +10741,7 @@ type Left struct {
 
 func (x *Left) Reset() {
 	*x = Left{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10816,7 +10753,7 @@ func (x *Left) String() string {
 func (*Left) ProtoMessage() {}
 
 func (x *Left) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10829,7 +10766,7 @@ func (x *Left) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Left.ProtoReflect.Descriptor instead.
 func (*Left) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Left) GetDraining() bool {
@@ -10849,7 +10786,7 @@ type Cordon struct {
 
 func (x *Cordon) Reset() {
 	*x = Cordon{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10861,7 +10798,7 @@ func (x *Cordon) String() string {
 func (*Cordon) ProtoMessage() {}
 
 func (x *Cordon) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10874,7 +10811,7 @@ func (x *Cordon) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordon.ProtoReflect.Descriptor instead.
 func (*Cordon) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
 }
 
 type Cordoned struct {
@@ -10888,7 +10825,7 @@ type Cordoned struct {
 
 func (x *Cordoned) Reset() {
 	*x = Cordoned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10900,7 +10837,7 @@ func (x *Cordoned) String() string {
 func (*Cordoned) ProtoMessage() {}
 
 func (x *Cordoned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10913,7 +10850,7 @@ func (x *Cordoned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordoned.ProtoReflect.Descriptor instead.
 func (*Cordoned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Cordoned) GetUnsupported() string {
@@ -10931,7 +10868,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10943,7 +10880,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10956,7 +10893,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
 }
 
 type StatusResponse struct {
@@ -11021,7 +10958,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11033,7 +10970,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11046,7 +10983,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -11278,7 +11215,7 @@ type OverdueAlarm struct {
 
 func (x *OverdueAlarm) Reset() {
 	*x = OverdueAlarm{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11290,7 +11227,7 @@ func (x *OverdueAlarm) String() string {
 func (*OverdueAlarm) ProtoMessage() {}
 
 func (x *OverdueAlarm) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11303,7 +11240,7 @@ func (x *OverdueAlarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverdueAlarm.ProtoReflect.Descriptor instead.
 func (*OverdueAlarm) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *OverdueAlarm) GetKind() string {
@@ -11335,7 +11272,7 @@ type UnevenKind struct {
 
 func (x *UnevenKind) Reset() {
 	*x = UnevenKind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11347,7 +11284,7 @@ func (x *UnevenKind) String() string {
 func (*UnevenKind) ProtoMessage() {}
 
 func (x *UnevenKind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11360,7 +11297,7 @@ func (x *UnevenKind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnevenKind.ProtoReflect.Descriptor instead.
 func (*UnevenKind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *UnevenKind) GetKind() string {
@@ -11412,7 +11349,7 @@ type KeptWait struct {
 
 func (x *KeptWait) Reset() {
 	*x = KeptWait{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11424,7 +11361,7 @@ func (x *KeptWait) String() string {
 func (*KeptWait) ProtoMessage() {}
 
 func (x *KeptWait) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11437,7 +11374,7 @@ func (x *KeptWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptWait.ProtoReflect.Descriptor instead.
 func (*KeptWait) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *KeptWait) GetKind() string {
@@ -11483,7 +11420,7 @@ type PendingUpgrade struct {
 
 func (x *PendingUpgrade) Reset() {
 	*x = PendingUpgrade{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11495,7 +11432,7 @@ func (x *PendingUpgrade) String() string {
 func (*PendingUpgrade) ProtoMessage() {}
 
 func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11508,7 +11445,7 @@ func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingUpgrade.ProtoReflect.Descriptor instead.
 func (*PendingUpgrade) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *PendingUpgrade) GetFeatureLevel() uint32 {
@@ -11547,7 +11484,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11559,7 +11496,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11572,7 +11509,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *Warning) GetCode() Warning_Code {
@@ -11617,7 +11554,7 @@ type CallerRate struct {
 
 func (x *CallerRate) Reset() {
 	*x = CallerRate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11629,7 +11566,7 @@ func (x *CallerRate) String() string {
 func (*CallerRate) ProtoMessage() {}
 
 func (x *CallerRate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11642,7 +11579,7 @@ func (x *CallerRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRate.ProtoReflect.Descriptor instead.
 func (*CallerRate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *CallerRate) GetCaller() string {
@@ -11681,7 +11618,7 @@ type RequestFailures struct {
 
 func (x *RequestFailures) Reset() {
 	*x = RequestFailures{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11693,7 +11630,7 @@ func (x *RequestFailures) String() string {
 func (*RequestFailures) ProtoMessage() {}
 
 func (x *RequestFailures) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11706,7 +11643,7 @@ func (x *RequestFailures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestFailures.ProtoReflect.Descriptor instead.
 func (*RequestFailures) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RequestFailures) GetMethod() string {
@@ -11764,7 +11701,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11776,7 +11713,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11789,7 +11726,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -11886,7 +11823,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11898,7 +11835,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11911,7 +11848,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ServerStatusRequest) GetListServers() bool {
@@ -11963,7 +11900,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11975,7 +11912,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11988,7 +11925,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -12162,7 +12099,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12174,7 +12111,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12187,7 +12124,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *DiscoverRequest) GetRevocationsDigest() string {
@@ -12209,7 +12146,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12221,7 +12158,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12234,7 +12171,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -12268,7 +12205,7 @@ type Revocations struct {
 
 func (x *Revocations) Reset() {
 	*x = Revocations{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12280,7 +12217,7 @@ func (x *Revocations) String() string {
 func (*Revocations) ProtoMessage() {}
 
 func (x *Revocations) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12293,7 +12230,7 @@ func (x *Revocations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocations.ProtoReflect.Descriptor instead.
 func (*Revocations) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *Revocations) GetDigest() string {
@@ -12330,7 +12267,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12342,7 +12279,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12355,7 +12292,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -12380,7 +12317,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12392,7 +12329,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12405,7 +12342,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
 }
 
 type WatchLeaderResponse struct {
@@ -12423,7 +12360,7 @@ type WatchLeaderResponse struct {
 
 func (x *WatchLeaderResponse) Reset() {
 	*x = WatchLeaderResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12435,7 +12372,7 @@ func (x *WatchLeaderResponse) String() string {
 func (*WatchLeaderResponse) ProtoMessage() {}
 
 func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12448,7 +12385,7 @@ func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderResponse.ProtoReflect.Descriptor instead.
 func (*WatchLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *WatchLeaderResponse) GetServer() string {
@@ -12488,7 +12425,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12500,7 +12437,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12513,7 +12450,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -12532,7 +12469,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12544,7 +12481,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12557,7 +12494,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -12577,7 +12514,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12589,7 +12526,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12602,7 +12539,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -12621,7 +12558,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12633,7 +12570,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12646,7 +12583,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -12664,7 +12601,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12676,7 +12613,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12689,7 +12626,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -12707,7 +12644,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12719,7 +12656,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12732,7 +12669,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -12783,7 +12720,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12795,7 +12732,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12808,7 +12745,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -12848,7 +12785,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12860,7 +12797,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12873,7 +12810,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -12929,7 +12866,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12941,7 +12878,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12954,7 +12891,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -13165,7 +13102,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13177,7 +13114,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13190,7 +13127,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -13276,7 +13213,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13288,7 +13225,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13301,7 +13238,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -13410,7 +13347,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13422,7 +13359,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13435,7 +13372,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -13488,7 +13425,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13500,7 +13437,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13513,7 +13450,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -13608,7 +13545,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13620,7 +13557,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13633,7 +13570,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Plan) GetCluster() string {
@@ -13710,7 +13647,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13722,7 +13659,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13735,7 +13672,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -13808,7 +13745,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13820,7 +13757,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13833,7 +13770,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -13942,7 +13879,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13954,7 +13891,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13967,7 +13904,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -14050,7 +13987,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14062,7 +13999,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14075,7 +14012,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -14131,7 +14068,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14143,7 +14080,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14156,7 +14093,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -14226,7 +14163,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14238,7 +14175,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14251,7 +14188,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -14372,7 +14309,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14384,7 +14321,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14397,7 +14334,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -14476,7 +14413,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14488,7 +14425,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14501,7 +14438,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -14556,7 +14493,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14568,7 +14505,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14581,7 +14518,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -14631,7 +14568,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14643,7 +14580,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14656,7 +14593,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -14689,7 +14626,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14701,7 +14638,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14714,7 +14651,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -14779,7 +14716,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14791,7 +14728,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14804,7 +14741,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *ListEventsRequest) GetSince() *durationpb.Duration {
@@ -14867,7 +14804,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14879,7 +14816,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14892,7 +14829,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -14947,7 +14884,7 @@ type EventGap struct {
 
 func (x *EventGap) Reset() {
 	*x = EventGap{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14959,7 +14896,7 @@ func (x *EventGap) String() string {
 func (*EventGap) ProtoMessage() {}
 
 func (x *EventGap) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14972,7 +14909,7 @@ func (x *EventGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventGap.ProtoReflect.Descriptor instead.
 func (*EventGap) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *EventGap) GetAfterIndex() uint64 {
@@ -15063,7 +15000,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15075,7 +15012,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15088,7 +15025,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -15288,7 +15225,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15300,7 +15237,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15313,7 +15250,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -15367,7 +15304,7 @@ type CallGroup struct {
 
 func (x *CallGroup) Reset() {
 	*x = CallGroup{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15379,7 +15316,7 @@ func (x *CallGroup) String() string {
 func (*CallGroup) ProtoMessage() {}
 
 func (x *CallGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15392,7 +15329,7 @@ func (x *CallGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
 func (*CallGroup) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *CallGroup) GetCommon() *Call {
@@ -15452,20 +15389,19 @@ type Call struct {
 	// The time until the caller's deadline. Zero means that there is none.
 	TimeoutMicros uint64 `protobuf:"varint,2,opt,name=timeout_micros,json=timeoutMicros,proto3" json:"timeout_micros,omitempty"`
 	// The client has decided not to trace this call, so the server does not sample it either.
-	Untraced    bool                `protobuf:"varint,3,opt,name=untraced,proto3" json:"untraced,omitempty"`
-	Lookup      *LookupRequest      `protobuf:"bytes,4,opt,name=lookup,proto3" json:"lookup,omitempty"`
-	Place       *PlaceRequest       `protobuf:"bytes,5,opt,name=place,proto3" json:"place,omitempty"`
-	AcquireLock *AcquireLockRequest `protobuf:"bytes,6,opt,name=acquire_lock,json=acquireLock,proto3" json:"acquire_lock,omitempty"`
-	ReleaseLock *ReleaseLockRequest `protobuf:"bytes,7,opt,name=release_lock,json=releaseLock,proto3" json:"release_lock,omitempty"`
-	// Servers of 0.13.0 decline it.
-	Remove        *RemoveRequest `protobuf:"bytes,8,opt,name=remove,proto3" json:"remove,omitempty"`
+	Untraced      bool                `protobuf:"varint,3,opt,name=untraced,proto3" json:"untraced,omitempty"`
+	Lookup        *LookupRequest      `protobuf:"bytes,4,opt,name=lookup,proto3" json:"lookup,omitempty"`
+	Place         *PlaceRequest       `protobuf:"bytes,5,opt,name=place,proto3" json:"place,omitempty"`
+	AcquireLock   *AcquireLockRequest `protobuf:"bytes,6,opt,name=acquire_lock,json=acquireLock,proto3" json:"acquire_lock,omitempty"`
+	ReleaseLock   *ReleaseLockRequest `protobuf:"bytes,7,opt,name=release_lock,json=releaseLock,proto3" json:"release_lock,omitempty"`
+	Remove        *RemoveRequest      `protobuf:"bytes,8,opt,name=remove,proto3" json:"remove,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15477,7 +15413,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15490,7 +15426,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{179}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *Call) GetId() uint64 {
@@ -15569,7 +15505,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15581,7 +15517,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15594,7 +15530,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{180}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -15653,7 +15589,7 @@ type GrantedResults struct {
 
 func (x *GrantedResults) Reset() {
 	*x = GrantedResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15665,7 +15601,7 @@ func (x *GrantedResults) String() string {
 func (*GrantedResults) ProtoMessage() {}
 
 func (x *GrantedResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15678,7 +15614,7 @@ func (x *GrantedResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
 func (*GrantedResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{181}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *GrantedResults) GetIds() []uint64 {
@@ -15722,7 +15658,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15734,7 +15670,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15747,7 +15683,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{182}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -15813,7 +15749,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15825,7 +15761,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15838,7 +15774,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{183}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -15930,7 +15866,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15942,7 +15878,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16038,7 +15974,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16050,7 +15986,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16136,7 +16072,7 @@ type KindBalance_BusyKey struct {
 
 func (x *KindBalance_BusyKey) Reset() {
 	*x = KindBalance_BusyKey{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16148,7 +16084,7 @@ func (x *KindBalance_BusyKey) String() string {
 func (*KindBalance_BusyKey) ProtoMessage() {}
 
 func (x *KindBalance_BusyKey) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16195,7 +16131,7 @@ type KindRequests_Key struct {
 
 func (x *KindRequests_Key) Reset() {
 	*x = KindRequests_Key{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16207,7 +16143,7 @@ func (x *KindRequests_Key) String() string {
 func (*KindRequests_Key) ProtoMessage() {}
 
 func (x *KindRequests_Key) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16248,7 +16184,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16260,7 +16196,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16273,7 +16209,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -16317,7 +16253,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16329,7 +16265,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16342,7 +16278,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -16405,7 +16341,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16417,7 +16353,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16430,7 +16366,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -16465,7 +16401,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16477,7 +16413,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16490,7 +16426,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -16544,7 +16480,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16556,7 +16492,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16569,7 +16505,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -16633,7 +16569,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16645,7 +16581,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16658,7 +16594,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -16723,7 +16659,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16735,7 +16671,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16748,7 +16684,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -16788,7 +16724,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[206]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16800,7 +16736,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[206]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16813,7 +16749,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -16859,7 +16795,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[207]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16871,7 +16807,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[207]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16884,7 +16820,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -17608,7 +17544,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04kept\x182 \x01(\bR\x04kept\x12\x16\n" +
-	"\x06pinned\x18F \x01(\bR\x06pinned\"\xc0\x05\n" +
+	"\x06pinned\x18F \x01(\bR\x06pinned\"\x9e\x05\n" +
 	"\n" +
 	"FromMember\x12$\n" +
 	"\x04join\x18\x01 \x01(\v2\x0e.berth.v1.JoinH\x00R\x04join\x12*\n" +
@@ -17622,11 +17558,10 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06cordon\x18( \x01(\v2\x10.berth.v1.CordonH\x00R\x06cordon\x120\n" +
 	"\bstarting\x18\t \x01(\v2\x12.berth.v1.StartingH\x00R\bstarting\x12-\n" +
 	"\astarted\x18\n" +
-	" \x01(\v2\x11.berth.v1.StartedH\x00R\astarted\x120\n" +
-	"\boverflow\x18P \x01(\v2\x12.berth.v1.OverflowH\x00R\boverflow\x12C\n" +
+	" \x01(\v2\x11.berth.v1.StartedH\x00R\astarted\x12C\n" +
 	"\x0fdeclare_stopped\x18Q \x01(\v2\x18.berth.v1.DeclareStoppedH\x00R\x0edeclareStopped\x12=\n" +
 	"\ralarm_reports\x18< \x01(\v2\x16.berth.v1.AlarmReportsH\x00R\falarmReportsB\t\n" +
-	"\amessage\"\x83\x04\n" +
+	"\amessageJ\x04\bP\x10QR\boverflow\"\x83\x04\n" +
 	"\x04Join\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.berth.v1.MemberR\x06member\x12%\n" +
 	"\x05retry\x18\x02 \x01(\v2\x0f.berth.v1.RetryR\x05retry\x12H\n" +
@@ -17697,8 +17632,6 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\bStarting\x12\"\n" +
 	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\"-\n" +
 	"\aStarted\x12\"\n" +
-	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\".\n" +
-	"\bOverflow\x12\"\n" +
 	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\"2\n" +
 	"\x0eDeclareStopped\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\"e\n" +
@@ -18475,7 +18408,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 208)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 207)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -18600,138 +18533,137 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*Leave)(nil),                      // 120: berth.v1.Leave
 	(*Starting)(nil),                   // 121: berth.v1.Starting
 	(*Started)(nil),                    // 122: berth.v1.Started
-	(*Overflow)(nil),                   // 123: berth.v1.Overflow
-	(*DeclareStopped)(nil),             // 124: berth.v1.DeclareStopped
-	(*DeclaredStopped)(nil),            // 125: berth.v1.DeclaredStopped
-	(*ToMember)(nil),                   // 126: berth.v1.ToMember
-	(*Welcome)(nil),                    // 127: berth.v1.Welcome
-	(*Alive)(nil),                      // 128: berth.v1.Alive
-	(*Gone)(nil),                       // 129: berth.v1.Gone
-	(*Activate)(nil),                   // 130: berth.v1.Activate
-	(*Owned)(nil),                      // 131: berth.v1.Owned
-	(*Stop)(nil),                       // 132: berth.v1.Stop
-	(*Outcome)(nil),                    // 133: berth.v1.Outcome
-	(*HeldOutcome)(nil),                // 134: berth.v1.HeldOutcome
-	(*AlarmOrders)(nil),                // 135: berth.v1.AlarmOrders
-	(*AlarmOrder)(nil),                 // 136: berth.v1.AlarmOrder
-	(*AlarmReports)(nil),               // 137: berth.v1.AlarmReports
-	(*AlarmReport)(nil),                // 138: berth.v1.AlarmReport
-	(*AlarmOutcomes)(nil),              // 139: berth.v1.AlarmOutcomes
-	(*AlarmOutcome)(nil),               // 140: berth.v1.AlarmOutcome
-	(*Redirect)(nil),                   // 141: berth.v1.Redirect
-	(*Left)(nil),                       // 142: berth.v1.Left
-	(*Cordon)(nil),                     // 143: berth.v1.Cordon
-	(*Cordoned)(nil),                   // 144: berth.v1.Cordoned
-	(*StatusRequest)(nil),              // 145: berth.v1.StatusRequest
-	(*StatusResponse)(nil),             // 146: berth.v1.StatusResponse
-	(*OverdueAlarm)(nil),               // 147: berth.v1.OverdueAlarm
-	(*UnevenKind)(nil),                 // 148: berth.v1.UnevenKind
-	(*KeptWait)(nil),                   // 149: berth.v1.KeptWait
-	(*PendingUpgrade)(nil),             // 150: berth.v1.PendingUpgrade
-	(*Warning)(nil),                    // 151: berth.v1.Warning
-	(*CallerRate)(nil),                 // 152: berth.v1.CallerRate
-	(*RequestFailures)(nil),            // 153: berth.v1.RequestFailures
-	(*ServerInfo)(nil),                 // 154: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 155: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 156: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 157: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 158: berth.v1.DiscoverResponse
-	(*Revocations)(nil),                // 159: berth.v1.Revocations
-	(*Servers)(nil),                    // 160: berth.v1.Servers
-	(*WatchLeaderRequest)(nil),         // 161: berth.v1.WatchLeaderRequest
-	(*WatchLeaderResponse)(nil),        // 162: berth.v1.WatchLeaderResponse
-	(*RemoveServerRequest)(nil),        // 163: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 164: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 165: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 166: berth.v1.TransferLeadershipResponse
-	(*FinalizeUpgradeRequest)(nil),     // 167: berth.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),    // 168: berth.v1.FinalizeUpgradeResponse
-	(*SaveRequest)(nil),                // 169: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 170: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 171: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 172: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 173: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 174: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 175: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 176: berth.v1.Plan
-	(*PlanMove)(nil),                   // 177: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 178: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 179: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 180: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 181: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 182: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 183: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 184: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 185: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 186: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 187: berth.v1.WatchRecord
-	(*ListEventsRequest)(nil),          // 188: berth.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 189: berth.v1.ListEventsResponse
-	(*EventGap)(nil),                   // 190: berth.v1.EventGap
-	(*Event)(nil),                      // 191: berth.v1.Event
-	(*CallBatch)(nil),                  // 192: berth.v1.CallBatch
-	(*CallGroup)(nil),                  // 193: berth.v1.CallGroup
-	(*Call)(nil),                       // 194: berth.v1.Call
-	(*ResultBatch)(nil),                // 195: berth.v1.ResultBatch
-	(*GrantedResults)(nil),             // 196: berth.v1.GrantedResults
-	(*SettledResults)(nil),             // 197: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 198: berth.v1.CallResult
-	nil,                                // 199: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 200: berth.v1.Explanation.Candidate
-	nil,                                // 201: berth.v1.CountGroup.LabelsEntry
-	nil,                                // 202: berth.v1.Member.LabelsEntry
-	nil,                                // 203: berth.v1.Kind.RequireEntry
-	nil,                                // 204: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 205: berth.v1.KindBalance.Member
-	(*KindBalance_BusyKey)(nil),        // 206: berth.v1.KindBalance.BusyKey
-	nil,                                // 207: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 208: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 209: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 210: berth.v1.Resume.IdleTimeoutMsEntry
-	(*KindRequests_Key)(nil),           // 211: berth.v1.KindRequests.Key
-	nil,                                // 212: berth.v1.Welcome.PeerKeysEntry
-	nil,                                // 213: berth.v1.ServerStatusResponse.SettingsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 214: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 215: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 216: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 217: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 218: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 219: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 220: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 221: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 222: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 223: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 224: google.protobuf.Duration
+	(*DeclareStopped)(nil),             // 123: berth.v1.DeclareStopped
+	(*DeclaredStopped)(nil),            // 124: berth.v1.DeclaredStopped
+	(*ToMember)(nil),                   // 125: berth.v1.ToMember
+	(*Welcome)(nil),                    // 126: berth.v1.Welcome
+	(*Alive)(nil),                      // 127: berth.v1.Alive
+	(*Gone)(nil),                       // 128: berth.v1.Gone
+	(*Activate)(nil),                   // 129: berth.v1.Activate
+	(*Owned)(nil),                      // 130: berth.v1.Owned
+	(*Stop)(nil),                       // 131: berth.v1.Stop
+	(*Outcome)(nil),                    // 132: berth.v1.Outcome
+	(*HeldOutcome)(nil),                // 133: berth.v1.HeldOutcome
+	(*AlarmOrders)(nil),                // 134: berth.v1.AlarmOrders
+	(*AlarmOrder)(nil),                 // 135: berth.v1.AlarmOrder
+	(*AlarmReports)(nil),               // 136: berth.v1.AlarmReports
+	(*AlarmReport)(nil),                // 137: berth.v1.AlarmReport
+	(*AlarmOutcomes)(nil),              // 138: berth.v1.AlarmOutcomes
+	(*AlarmOutcome)(nil),               // 139: berth.v1.AlarmOutcome
+	(*Redirect)(nil),                   // 140: berth.v1.Redirect
+	(*Left)(nil),                       // 141: berth.v1.Left
+	(*Cordon)(nil),                     // 142: berth.v1.Cordon
+	(*Cordoned)(nil),                   // 143: berth.v1.Cordoned
+	(*StatusRequest)(nil),              // 144: berth.v1.StatusRequest
+	(*StatusResponse)(nil),             // 145: berth.v1.StatusResponse
+	(*OverdueAlarm)(nil),               // 146: berth.v1.OverdueAlarm
+	(*UnevenKind)(nil),                 // 147: berth.v1.UnevenKind
+	(*KeptWait)(nil),                   // 148: berth.v1.KeptWait
+	(*PendingUpgrade)(nil),             // 149: berth.v1.PendingUpgrade
+	(*Warning)(nil),                    // 150: berth.v1.Warning
+	(*CallerRate)(nil),                 // 151: berth.v1.CallerRate
+	(*RequestFailures)(nil),            // 152: berth.v1.RequestFailures
+	(*ServerInfo)(nil),                 // 153: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 154: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 155: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 156: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 157: berth.v1.DiscoverResponse
+	(*Revocations)(nil),                // 158: berth.v1.Revocations
+	(*Servers)(nil),                    // 159: berth.v1.Servers
+	(*WatchLeaderRequest)(nil),         // 160: berth.v1.WatchLeaderRequest
+	(*WatchLeaderResponse)(nil),        // 161: berth.v1.WatchLeaderResponse
+	(*RemoveServerRequest)(nil),        // 162: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 163: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 164: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 165: berth.v1.TransferLeadershipResponse
+	(*FinalizeUpgradeRequest)(nil),     // 166: berth.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),    // 167: berth.v1.FinalizeUpgradeResponse
+	(*SaveRequest)(nil),                // 168: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 169: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 170: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 171: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 172: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 173: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 174: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 175: berth.v1.Plan
+	(*PlanMove)(nil),                   // 176: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 177: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 178: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 179: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 180: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 181: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 182: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 183: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 184: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 185: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 186: berth.v1.WatchRecord
+	(*ListEventsRequest)(nil),          // 187: berth.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 188: berth.v1.ListEventsResponse
+	(*EventGap)(nil),                   // 189: berth.v1.EventGap
+	(*Event)(nil),                      // 190: berth.v1.Event
+	(*CallBatch)(nil),                  // 191: berth.v1.CallBatch
+	(*CallGroup)(nil),                  // 192: berth.v1.CallGroup
+	(*Call)(nil),                       // 193: berth.v1.Call
+	(*ResultBatch)(nil),                // 194: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 195: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 196: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 197: berth.v1.CallResult
+	nil,                                // 198: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 199: berth.v1.Explanation.Candidate
+	nil,                                // 200: berth.v1.CountGroup.LabelsEntry
+	nil,                                // 201: berth.v1.Member.LabelsEntry
+	nil,                                // 202: berth.v1.Kind.RequireEntry
+	nil,                                // 203: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 204: berth.v1.KindBalance.Member
+	(*KindBalance_BusyKey)(nil),        // 205: berth.v1.KindBalance.BusyKey
+	nil,                                // 206: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 207: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 208: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 209: berth.v1.Resume.IdleTimeoutMsEntry
+	(*KindRequests_Key)(nil),           // 210: berth.v1.KindRequests.Key
+	nil,                                // 211: berth.v1.Welcome.PeerKeysEntry
+	nil,                                // 212: berth.v1.ServerStatusResponse.SettingsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 213: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 214: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 215: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 216: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 217: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 218: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 219: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 220: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 221: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 222: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 223: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	223, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	222, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	224, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	224, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	199, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	224, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	223, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	223, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	198, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	223, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	224, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	223, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	16,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	19,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	23,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	223, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	223, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	223, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	223, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	200, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	223, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	222, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	222, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	222, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	222, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	199, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	222, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	24,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	44,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
 	47,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	224, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	224, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	224, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	223, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	223, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	223, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	15,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	224, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	223, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	27,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	19,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	16,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -18745,15 +18677,15 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	29,  // 38: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
 	34,  // 39: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
 	19,  // 40: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	197, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	196, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
 	16,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	20,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	28,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	224, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	223, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	28,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	224, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	223, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	19,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -18766,23 +18698,23 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	43,  // 59: berth.v1.CountResponse.groups:type_name -> berth.v1.CountGroup
 	19,  // 60: berth.v1.CountResponse.read:type_name -> berth.v1.Read
 	0,   // 61: berth.v1.CountGroup.phase:type_name -> berth.v1.Placement.Phase
-	201, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
+	200, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
 	16,  // 63: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	29,  // 64: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	223, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	222, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	2,   // 66: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
 	44,  // 67: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	19,  // 68: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	223, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	224, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	222, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	223, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
 	2,   // 71: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
 	47,  // 72: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
 	19,  // 73: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
 	28,  // 74: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
 	19,  // 75: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
-	202, // 76: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	201, // 76: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 77: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	224, // 78: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	223, // 78: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	2,   // 79: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
 	52,  // 80: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	19,  // 81: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
@@ -18792,51 +18724,51 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	28,  // 85: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	52,  // 86: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	19,  // 87: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	224, // 88: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	223, // 88: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	19,  // 89: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
 	19,  // 90: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
 	64,  // 91: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
 	64,  // 92: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	223, // 93: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	223, // 94: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	222, // 93: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	222, // 94: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	2,   // 95: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
 	66,  // 96: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	19,  // 97: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	224, // 98: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	223, // 98: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	28,  // 99: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	66,  // 100: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	16,  // 101: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
 	19,  // 102: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
 	28,  // 103: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 104: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	203, // 105: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	224, // 106: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	202, // 105: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	223, // 106: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	2,   // 107: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
 	73,  // 108: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	19,  // 109: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	28,  // 110: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	204, // 111: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	224, // 112: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	203, // 111: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	223, // 112: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	73,  // 113: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	19,  // 114: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	224, // 115: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	223, // 115: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
 	78,  // 116: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	81,  // 117: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
 	19,  // 118: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
 	4,   // 119: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	205, // 120: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	206, // 121: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
-	224, // 122: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	204, // 120: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	205, // 121: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
+	223, // 122: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
 	28,  // 123: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
 	78,  // 124: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	19,  // 125: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	224, // 126: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	224, // 127: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	224, // 128: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	223, // 126: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	223, // 127: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	223, // 128: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	28,  // 129: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
 	84,  // 130: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
 	19,  // 131: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	224, // 132: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	223, // 132: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
 	89,  // 133: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 134: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
 	19,  // 135: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
@@ -18846,22 +18778,22 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	96,  // 139: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
 	5,   // 140: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
 	6,   // 141: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	224, // 142: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	223, // 143: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	223, // 142: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	222, // 143: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
 	5,   // 144: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	224, // 145: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	224, // 146: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	223, // 145: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	223, // 146: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
 	28,  // 147: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	224, // 148: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	224, // 149: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	223, // 148: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	223, // 149: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
 	19,  // 150: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	224, // 151: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	223, // 151: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
 	89,  // 152: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
 	28,  // 153: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
 	19,  // 154: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
 	28,  // 155: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
 	95,  // 156: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	224, // 157: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	223, // 157: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
 	19,  // 158: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
 	2,   // 159: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
 	95,  // 160: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
@@ -18877,269 +18809,267 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	118, // 170: berth.v1.FromMember.released:type_name -> berth.v1.Released
 	119, // 171: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
 	120, // 172: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
-	143, // 173: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
+	142, // 173: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
 	121, // 174: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
 	122, // 175: berth.v1.FromMember.started:type_name -> berth.v1.Started
-	123, // 176: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
-	124, // 177: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
-	137, // 178: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
-	52,  // 179: berth.v1.Join.member:type_name -> berth.v1.Member
-	28,  // 180: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	207, // 181: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	208, // 182: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	209, // 183: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	210, // 184: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
-	114, // 185: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
-	224, // 186: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
-	211, // 187: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
-	109, // 188: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	117, // 189: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	109, // 190: berth.v1.Failure.held:type_name -> berth.v1.Held
-	109, // 191: berth.v1.Released.held:type_name -> berth.v1.Held
-	117, // 192: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	109, // 193: berth.v1.Starting.held:type_name -> berth.v1.Held
-	109, // 194: berth.v1.Started.held:type_name -> berth.v1.Held
-	109, // 195: berth.v1.Overflow.held:type_name -> berth.v1.Held
-	127, // 196: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	128, // 197: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	129, // 198: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	130, // 199: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	132, // 200: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	133, // 201: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	141, // 202: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	142, // 203: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	144, // 204: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
-	125, // 205: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
-	131, // 206: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
-	135, // 207: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
-	139, // 208: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	224, // 209: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	160, // 210: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
-	159, // 211: berth.v1.Welcome.revocations:type_name -> berth.v1.Revocations
-	212, // 212: berth.v1.Welcome.peer_keys:type_name -> berth.v1.Welcome.PeerKeysEntry
-	224, // 213: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	160, // 214: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	159, // 215: berth.v1.Alive.revocations:type_name -> berth.v1.Revocations
-	109, // 216: berth.v1.Activate.held:type_name -> berth.v1.Held
-	109, // 217: berth.v1.Owned.held:type_name -> berth.v1.Held
-	109, // 218: berth.v1.Stop.held:type_name -> berth.v1.Held
-	134, // 219: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	109, // 220: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	136, // 221: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
-	109, // 222: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
-	138, // 223: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
-	7,   // 224: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
-	109, // 225: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
-	140, // 226: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	154, // 227: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	19,  // 228: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	24,  // 229: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	149, // 230: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	151, // 231: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	223, // 232: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	153, // 233: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	150, // 234: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	152, // 235: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	148, // 236: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
-	147, // 237: berth.v1.StatusResponse.overdue_alarm:type_name -> berth.v1.OverdueAlarm
-	224, // 238: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
-	8,   // 239: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 240: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	224, // 241: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 242: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	223, // 243: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	224, // 244: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	224, // 245: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	154, // 246: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	213, // 247: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
-	160, // 248: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	159, // 249: berth.v1.DiscoverResponse.revocations:type_name -> berth.v1.Revocations
-	19,  // 250: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	19,  // 251: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	2,   // 252: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
-	214, // 253: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	52,  // 254: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	73,  // 255: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	223, // 256: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
-	171, // 257: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	171, // 258: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	171, // 259: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	215, // 260: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	215, // 261: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	216, // 262: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	217, // 263: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	174, // 264: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	9,   // 265: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	96,  // 266: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	96,  // 267: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	10,  // 268: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	16,  // 269: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	16,  // 270: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	174, // 271: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	216, // 272: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	217, // 273: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	218, // 274: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	219, // 275: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	220, // 276: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	221, // 277: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	179, // 278: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	11,  // 279: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	20,  // 280: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 281: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	182, // 282: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	19,  // 283: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	223, // 284: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	12,  // 285: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	14,  // 286: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	186, // 287: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	187, // 288: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	191, // 289: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	185, // 290: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	223, // 291: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	13,  // 292: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	16,  // 293: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	52,  // 294: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	95,  // 295: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	84,  // 296: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	73,  // 297: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	66,  // 298: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	224, // 299: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
-	14,  // 300: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
-	2,   // 301: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
-	191, // 302: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
-	190, // 303: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
-	19,  // 304: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
-	223, // 305: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
-	223, // 306: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
-	223, // 307: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	14,  // 308: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	52,  // 309: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 310: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	66,  // 311: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	223, // 312: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	73,  // 313: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
-	73,  // 314: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
-	194, // 315: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	193, // 316: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	194, // 317: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	21,  // 318: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	30,  // 319: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	97,  // 320: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	101, // 321: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	35,  // 322: berth.v1.Call.remove:type_name -> berth.v1.RemoveRequest
-	198, // 323: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	19,  // 324: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	197, // 325: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	196, // 326: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	16,  // 327: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	20,  // 328: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	22,  // 329: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	31,  // 330: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	98,  // 331: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	102, // 332: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	36,  // 333: berth.v1.CallResult.remove:type_name -> berth.v1.RemoveResponse
-	73,  // 334: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	73,  // 335: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	222, // 336: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	21,  // 337: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	25,  // 338: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	30,  // 339: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	32,  // 340: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	35,  // 341: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	37,  // 342: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	39,  // 343: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	41,  // 344: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
-	45,  // 345: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	48,  // 346: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	50,  // 347: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	180, // 348: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	183, // 349: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	53,  // 350: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	55,  // 351: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	57,  // 352: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	59,  // 353: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	61,  // 354: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	110, // 355: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	63,  // 356: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	67,  // 357: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	69,  // 358: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	71,  // 359: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	74,  // 360: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	76,  // 361: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	79,  // 362: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	82,  // 363: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	85,  // 364: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	87,  // 365: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	90,  // 366: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	92,  // 367: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	97,  // 368: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	99,  // 369: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	101, // 370: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	103, // 371: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	105, // 372: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	107, // 373: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	145, // 374: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	155, // 375: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	157, // 376: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	161, // 377: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	188, // 378: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
-	163, // 379: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	165, // 380: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	167, // 381: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	169, // 382: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	192, // 383: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	22,  // 384: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	26,  // 385: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	31,  // 386: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	33,  // 387: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	36,  // 388: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	38,  // 389: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	40,  // 390: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	42,  // 391: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
-	46,  // 392: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	49,  // 393: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	51,  // 394: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	181, // 395: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	184, // 396: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	54,  // 397: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	56,  // 398: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	58,  // 399: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	60,  // 400: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	62,  // 401: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	126, // 402: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	65,  // 403: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	68,  // 404: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	70,  // 405: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	72,  // 406: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	75,  // 407: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	77,  // 408: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	80,  // 409: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	83,  // 410: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	86,  // 411: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	88,  // 412: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	91,  // 413: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	93,  // 414: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	98,  // 415: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	100, // 416: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	102, // 417: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	104, // 418: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	106, // 419: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	108, // 420: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	146, // 421: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	156, // 422: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	158, // 423: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	162, // 424: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	189, // 425: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
-	164, // 426: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	166, // 427: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	168, // 428: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	170, // 429: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	195, // 430: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	384, // [384:431] is the sub-list for method output_type
-	337, // [337:384] is the sub-list for method input_type
-	337, // [337:337] is the sub-list for extension type_name
-	337, // [337:337] is the sub-list for extension extendee
-	0,   // [0:337] is the sub-list for field type_name
+	123, // 176: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	136, // 177: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
+	52,  // 178: berth.v1.Join.member:type_name -> berth.v1.Member
+	28,  // 179: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	206, // 180: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	207, // 181: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	208, // 182: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	209, // 183: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	114, // 184: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
+	223, // 185: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
+	210, // 186: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
+	109, // 187: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	117, // 188: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	109, // 189: berth.v1.Failure.held:type_name -> berth.v1.Held
+	109, // 190: berth.v1.Released.held:type_name -> berth.v1.Held
+	117, // 191: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	109, // 192: berth.v1.Starting.held:type_name -> berth.v1.Held
+	109, // 193: berth.v1.Started.held:type_name -> berth.v1.Held
+	126, // 194: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	127, // 195: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	128, // 196: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	129, // 197: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	131, // 198: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	132, // 199: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	140, // 200: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	141, // 201: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	143, // 202: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
+	124, // 203: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	130, // 204: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
+	134, // 205: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
+	138, // 206: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
+	223, // 207: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	159, // 208: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
+	158, // 209: berth.v1.Welcome.revocations:type_name -> berth.v1.Revocations
+	211, // 210: berth.v1.Welcome.peer_keys:type_name -> berth.v1.Welcome.PeerKeysEntry
+	223, // 211: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	159, // 212: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	158, // 213: berth.v1.Alive.revocations:type_name -> berth.v1.Revocations
+	109, // 214: berth.v1.Activate.held:type_name -> berth.v1.Held
+	109, // 215: berth.v1.Owned.held:type_name -> berth.v1.Held
+	109, // 216: berth.v1.Stop.held:type_name -> berth.v1.Held
+	133, // 217: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	109, // 218: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	135, // 219: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
+	109, // 220: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
+	137, // 221: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
+	7,   // 222: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
+	109, // 223: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
+	139, // 224: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
+	153, // 225: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	19,  // 226: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	24,  // 227: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	148, // 228: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	150, // 229: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	222, // 230: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	152, // 231: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	149, // 232: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	151, // 233: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	147, // 234: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
+	146, // 235: berth.v1.StatusResponse.overdue_alarm:type_name -> berth.v1.OverdueAlarm
+	223, // 236: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
+	8,   // 237: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 238: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	223, // 239: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 240: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	222, // 241: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	223, // 242: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	223, // 243: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	153, // 244: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	212, // 245: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
+	159, // 246: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	158, // 247: berth.v1.DiscoverResponse.revocations:type_name -> berth.v1.Revocations
+	19,  // 248: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	19,  // 249: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 250: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	213, // 251: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	52,  // 252: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	73,  // 253: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	222, // 254: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
+	170, // 255: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	170, // 256: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	170, // 257: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	214, // 258: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	214, // 259: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	215, // 260: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	216, // 261: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	173, // 262: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	9,   // 263: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	96,  // 264: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	96,  // 265: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	10,  // 266: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	16,  // 267: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	16,  // 268: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	173, // 269: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	215, // 270: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	216, // 271: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	217, // 272: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	218, // 273: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	219, // 274: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	220, // 275: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	178, // 276: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	11,  // 277: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	20,  // 278: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 279: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	181, // 280: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	19,  // 281: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	222, // 282: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	12,  // 283: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	14,  // 284: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	185, // 285: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	186, // 286: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	190, // 287: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	184, // 288: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	222, // 289: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	13,  // 290: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	16,  // 291: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	52,  // 292: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	95,  // 293: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	84,  // 294: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	73,  // 295: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	66,  // 296: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	223, // 297: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
+	14,  // 298: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
+	2,   // 299: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
+	190, // 300: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
+	189, // 301: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
+	19,  // 302: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
+	222, // 303: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
+	222, // 304: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
+	222, // 305: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	14,  // 306: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	52,  // 307: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 308: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	66,  // 309: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	222, // 310: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	73,  // 311: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
+	73,  // 312: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
+	193, // 313: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	192, // 314: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	193, // 315: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	21,  // 316: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	30,  // 317: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	97,  // 318: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	101, // 319: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	35,  // 320: berth.v1.Call.remove:type_name -> berth.v1.RemoveRequest
+	197, // 321: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	19,  // 322: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	196, // 323: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	195, // 324: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	16,  // 325: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	20,  // 326: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	22,  // 327: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	31,  // 328: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	98,  // 329: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	102, // 330: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	36,  // 331: berth.v1.CallResult.remove:type_name -> berth.v1.RemoveResponse
+	73,  // 332: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	73,  // 333: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	221, // 334: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	21,  // 335: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	25,  // 336: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	30,  // 337: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	32,  // 338: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	35,  // 339: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	37,  // 340: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	39,  // 341: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	41,  // 342: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
+	45,  // 343: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	48,  // 344: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	50,  // 345: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	179, // 346: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	182, // 347: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	53,  // 348: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	55,  // 349: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	57,  // 350: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	59,  // 351: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	61,  // 352: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	110, // 353: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	63,  // 354: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	67,  // 355: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	69,  // 356: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	71,  // 357: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	74,  // 358: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	76,  // 359: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	79,  // 360: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	82,  // 361: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	85,  // 362: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	87,  // 363: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	90,  // 364: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	92,  // 365: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	97,  // 366: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	99,  // 367: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	101, // 368: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	103, // 369: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	105, // 370: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	107, // 371: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	144, // 372: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	154, // 373: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	156, // 374: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	160, // 375: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	187, // 376: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
+	162, // 377: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	164, // 378: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	166, // 379: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	168, // 380: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	191, // 381: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	22,  // 382: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	26,  // 383: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	31,  // 384: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	33,  // 385: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	36,  // 386: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	38,  // 387: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	40,  // 388: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	42,  // 389: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
+	46,  // 390: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	49,  // 391: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	51,  // 392: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	180, // 393: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	183, // 394: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	54,  // 395: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	56,  // 396: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	58,  // 397: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	60,  // 398: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	62,  // 399: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	125, // 400: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	65,  // 401: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	68,  // 402: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	70,  // 403: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	72,  // 404: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	75,  // 405: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	77,  // 406: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	80,  // 407: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	83,  // 408: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	86,  // 409: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	88,  // 410: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	91,  // 411: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	93,  // 412: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	98,  // 413: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	100, // 414: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	102, // 415: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	104, // 416: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	106, // 417: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	108, // 418: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	145, // 419: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	155, // 420: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	157, // 421: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	161, // 422: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	188, // 423: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
+	163, // 424: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	165, // 425: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	167, // 426: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	169, // 427: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	194, // 428: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	382, // [382:429] is the sub-list for method output_type
+	335, // [335:382] is the sub-list for method input_type
+	335, // [335:335] is the sub-list for extension type_name
+	335, // [335:335] is the sub-list for extension extendee
+	0,   // [0:335] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -19163,14 +19093,13 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*FromMember_Cordon)(nil),
 		(*FromMember_Starting)(nil),
 		(*FromMember_Started)(nil),
-		(*FromMember_Overflow)(nil),
 		(*FromMember_DeclareStopped)(nil),
 		(*FromMember_AlarmReports)(nil),
 	}
 	file_lookupclient_apiv1_berth_proto_msgTypes[96].OneofWrappers = []any{}
 	file_lookupclient_apiv1_berth_proto_msgTypes[97].OneofWrappers = []any{}
 	file_lookupclient_apiv1_berth_proto_msgTypes[98].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[111].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[110].OneofWrappers = []any{
 		(*ToMember_Welcome)(nil),
 		(*ToMember_Alive)(nil),
 		(*ToMember_Gone)(nil),
@@ -19185,18 +19114,18 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_AlarmOrders)(nil),
 		(*ToMember_AlarmOutcomes)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[131].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[130].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[140].OneofWrappers = []any{}
 	file_lookupclient_apiv1_berth_proto_msgTypes[141].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[142].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[168].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[190].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[167].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[189].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      15,
-			NumMessages:   208,
+			NumMessages:   207,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

@@ -86,10 +86,3 @@ func epochOf(name string) (placement.Epoch, bool) {
 	epoch, err := strconv.ParseUint(name[strings.LastIndexByte(name, '@')+1:], 10, 64)
 	return placement.Epoch(epoch), err == nil
 }
-
-// decodeMemberID returns the actor system's ID in the value of memberIDLabel. After a lost lease, the
-// adapter of 0.13.0 appends the number of its joins.
-func decodeMemberID(label string) string {
-	id, _, _ := strings.Cut(label, "#join-")
-	return id
-}

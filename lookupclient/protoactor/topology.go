@@ -131,7 +131,7 @@ func (t *topology) update(change func()) {
 		list = append(list, newMember(system.ID, system.Address(), t.cluster.GetClusterKinds()))
 	}
 	for _, m := range newest {
-		list = append(list, newMember(cmp.Or(decodeMemberID(m.Labels[memberIDLabel]), string(m.Name)), m.Address, t.decodeKinds(m.Kinds)))
+		list = append(list, newMember(cmp.Or(m.Labels[memberIDLabel], string(m.Name)), m.Address, t.decodeKinds(m.Kinds)))
 	}
 	blockList := t.cluster.Remote.BlockList()
 	unblock(blockList, list)

@@ -299,23 +299,23 @@ func TestEndOfStream(t *testing.T) {
 	}
 }
 
-// The pool does not keep trying a server that lacks the service.
-func TestOldServer(t *testing.T) {
+// The pool does not open a stream for each call while a server fails.
+func TestPool_WaitsBeforeReopening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var opened atomic.Int32
 		p := NewPool(Config{Open: func(context.Context, string) (Transport, *apiv1.ResultBatch, error) {
 			opened.Add(1)
-			return nil, nil, status.Error(codes.Unimplemented, "unknown service")
+			return nil, nil, status.Error(codes.Unavailable, "no connection")
 		}})
 		defer p.Close()
-		for range 45 {
+		for range 15 {
 			if p.Start(t.Context(), "s", place("1"), Options{}) != nil {
 				t.Fatal("a call started")
 			}
-			time.Sleep(time.Second)
+			time.Sleep(reopenDelay / 10)
 		}
 		if opened.Load() != 2 {
-			t.Errorf("%d tries in 45 s, want 2", opened.Load())
+			t.Errorf("%d tries in one and a half delays, want 2", opened.Load())
 		}
 	})
 }

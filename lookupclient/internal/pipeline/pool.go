@@ -15,18 +15,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-const (
-	// reopenDelay is how long the pool waits before it opens another stream to a server whose
-	// stream failed. unsupportedDelay applies if the server does not have the service.
-	reopenDelay      = time.Second
-	unsupportedDelay = 30 * time.Second
-)
+// reopenDelay is how long the pool waits before it opens another stream to a server whose stream failed.
+const reopenDelay = time.Second
 
 // Transport is a gRPC stream to a server.
 type Transport = grpc.BidiStreamingClient[apiv1.CallBatch, apiv1.ResultBatch]
@@ -87,12 +81,8 @@ func (p *Pool) run(s *stream) {
 	}
 	cancel()
 	if err != nil {
-		delay := reopenDelay
-		if status.Code(err) == codes.Unimplemented {
-			delay = unsupportedDelay
-		}
 		select {
-		case <-time.After(delay):
+		case <-time.After(reopenDelay):
 		case <-p.ctx.Done():
 		}
 	}

@@ -53,7 +53,6 @@ var itemLimits = map[protoreflect.FullName]itemLimit{
 	"berth.v1.AlarmReports.reports":             {maxItems: apimsg.HeldMax, noun: "alarm reports in one message"},
 	"berth.v1.Keepalive.requests":               {maxItems: placement.MemberKindsMax, noun: "kinds", nested: true},
 	"berth.v1.KindRequests.busiest":             {maxItems: busiest.KeepaliveKeysMax, noun: "keys in one keepalive"},
-	"berth.v1.Overflow.held":                    heldLimit,
 	"berth.v1.Started.held":                     heldLimit,
 	"berth.v1.Confirm.held":                     heldLimit,
 	"berth.v1.Failed.failures":                  {maxItems: apimsg.HeldMax, noun: "failures in one message"},

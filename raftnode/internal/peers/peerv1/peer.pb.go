@@ -1219,8 +1219,6 @@ type OpinionResponse struct {
 	// The last entry of the voter's log.
 	LastTerm  uint64 `protobuf:"varint,2,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
 	LastIndex uint64 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
-	// Always true. Without it, a server of 0.13.0 ignores this voter in a stall.
-	Tests bool `protobuf:"varint,4,opt,name=tests,proto3" json:"tests,omitempty"`
 	// The leader has failed the voter's last test.
 	TestFailed    bool `protobuf:"varint,5,opt,name=test_failed,json=testFailed,proto3" json:"test_failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1276,13 +1274,6 @@ func (x *OpinionResponse) GetLastIndex() uint64 {
 		return x.LastIndex
 	}
 	return 0
-}
-
-func (x *OpinionResponse) GetTests() bool {
-	if x != nil {
-		return x.Tests
-	}
-	return false
 }
 
 func (x *OpinionResponse) GetTestFailed() bool {
@@ -1635,15 +1626,14 @@ const file_raftnode_internal_peers_peerv1_peer_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\r\n" +
 	"\vAckResponse\"$\n" +
 	"\x0eOpinionRequest\x12\x12\n" +
-	"\x04term\x18\x01 \x01(\x04R\x04term\"\xa0\x01\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\"\x97\x01\n" +
 	"\x0fOpinionResponse\x12\x1a\n" +
 	"\bsuspects\x18\x01 \x01(\bR\bsuspects\x12\x1b\n" +
 	"\tlast_term\x18\x02 \x01(\x04R\blastTerm\x12\x1d\n" +
 	"\n" +
-	"last_index\x18\x03 \x01(\x04R\tlastIndex\x12\x14\n" +
-	"\x05tests\x18\x04 \x01(\bR\x05tests\x12\x1f\n" +
+	"last_index\x18\x03 \x01(\x04R\tlastIndex\x12\x1f\n" +
 	"\vtest_failed\x18\x05 \x01(\bR\n" +
-	"testFailed\"\x13\n" +
+	"testFailedJ\x04\b\x04\x10\x05R\x05tests\"\x13\n" +
 	"\x11TestLeaderRequest\".\n" +
 	"\x12TestLeaderResponse\x12\x18\n" +
 	"\astalled\x18\x01 \x01(\x04R\astalled\"\x12\n" +
