@@ -1,6 +1,7 @@
 // Implements `key`, the second argument of a change. It checks each call, and collects the effects in a new header,
 // which is stored in the same write as the change.
 
+/// <reference lib="esnext.temporal" />
 /** @import { Key as PublicKey } from "../index.js" */
 /** @import { Fields, Header } from "./header.js" */
 /** @import { Owner } from "./owner.js" */
@@ -62,8 +63,9 @@ export class Draft {
     if (!this.#jobNames.has(name)) {
       throw new TypeError(`the option jobs has no job ${inspect(name)}: pass { jobs: { async name(job) { ... } } } to State.open`);
     }
-    // Reject schedule(name, date). A Date has no fields, so it would pass as empty options, and the job would run now.
-    const isOptions = isContainer(options) && !Array.isArray(options) && !types.isDate(options);
+    // Reject schedule(name, time). A time has no fields, so it would pass as empty options, and the job would run now.
+    const isTime = types.isDate(options) || isInstant(options);
+    const isOptions = isContainer(options) && !Array.isArray(options) && !isTime;
     if (!isOptions || Object.keys(options).some((option) => !SCHEDULE_OPTIONS.includes(option))) {
       throw new TypeError("the only options of schedule are id, at and args: write key.schedule(name, { args: { ... } })");
     }
@@ -217,14 +219,28 @@ function checkReceiver(kind, key) {
   if (CONTROL.test(key)) throw new TypeError(`the receiver's key ${inspect(key)} has a control character`);
 }
 
+/**
+ * Unlike instanceof, the tag also matches an Instant of a polyfill, and needs no Node.js that is built with Temporal.
+ *
+ * @param {any} value
+ * @returns {value is Temporal.Instant}
+ */
+function isInstant(value) {
+  return value?.[Symbol.toStringTag] === "Temporal.Instant";
+}
+
 /** @param {unknown} time the option at */
 function toMilliseconds(time) {
-  const at = types.isDate(time) ? time.getTime() : time;
+  let at = time;
+  if (types.isDate(time)) at = time.getTime();
+  // An Instant has nanoseconds, and a job must not run before its time.
+  if (isInstant(time)) at = time.round({ smallestUnit: "millisecond", roundingMode: "ceil" }).epochMilliseconds;
   const now = Date.now();
   // A time before the year 2000 is usually a mistake: a delay, or seconds instead of milliseconds. But a test's fake
   // clock may start at zero, and such times are then valid.
   const earliest = now < EARLIEST ? 0 : EARLIEST;
-  const isValid = typeof at === "number" && at >= earliest && at <= now + AHEAD_MAX_MS;
-  if (!isValid) throw new TypeError(`invalid at ${inspect(time)}: pass a Date, or milliseconds such as Date.now() + 60_000`);
-  return Math.ceil(at); // the agent takes whole milliseconds
+  if (typeof at === "number" && at >= earliest && at <= now + AHEAD_MAX_MS) {
+    return Math.ceil(at); // the agent takes whole milliseconds
+  }
+  throw new TypeError(`invalid at ${inspect(time)}: pass a Temporal.Instant, a Date, or milliseconds such as Date.now() + 60_000`);
 }

@@ -1,4 +1,5 @@
 // Checks runJobs and watch under a fake clock that starts at zero. It prints nothing unless a check fails.
+/// <reference lib="esnext.temporal" />
 import assert from "node:assert/strict";
 import { mock } from "node:test";
 import { State } from "berth-state";
@@ -43,6 +44,20 @@ assert.deepEqual(await run((_, key) => { key.schedule("append", { at: Date.now()
 mock.timers.tick(1000);
 await runJobs(logs);
 assert.deepEqual(await logs.get(headers), ["later"]);
+
+// An Instant is rounded up, so that its job does not run early. Other types of Temporal are no instants.
+const soon = Temporal.Instant.fromEpochMilliseconds(Date.now() + 1000).add({ nanoseconds: 1 });
+assert.deepEqual(await run((_, key) => { key.schedule("append", { at: soon, args: "instant" }); }), []);
+for (const [passedMs, want] of /** @type {const} */ ([[1000, []], [1, ["instant"]]])) {
+  mock.timers.tick(passedMs);
+  await runJobs(logs);
+  assert.deepEqual(await logs.get(headers), want);
+}
+const withoutZone = soon.toZonedDateTimeISO("UTC").toPlainDateTime();
+// @ts-expect-error it has no time zone
+await assert.rejects(run((_, key) => { key.schedule("append", { at: withoutZone }); }), /invalid at .*Temporal.Instant/);
+// @ts-expect-error the time belongs into the option at
+await assert.rejects(run((_, key) => { key.schedule("append", soon); }), /the only options of schedule/);
 
 // Messages keep their order, although the clock stands still at the receiver's floor.
 for (let round = 0; round < 2; round++) {
