@@ -89,7 +89,7 @@ const berth = new Client((process.env.BERTH_SERVER || "127.0.0.1:7420").split(",
 try {
   await (command === "host" ? host : increment)(berth, argument);
 } catch (error) {
-  console.error(error instanceof Error ? error.message : error);
+  console.error(Error.isError(error) ? error.message : error);
   process.exitCode = 1;
 } finally {
   berth.close();

@@ -30,8 +30,7 @@ const rooms = new Map();
 new WebSocketServer({ server, maxPayload: 100 }).on("connection", (socket, request) => {
   const key = roomPath.exec(request.url ?? "")?.[1];
   if (!key) return socket.on("error", () => socket.terminate()).close(1008, "a room's name has 1 to 64 letters, digits, - or _");
-  const room = rooms.get(key) ?? new Room({ name, pid: process.pid }, () => rooms.delete(key));
-  rooms.set(key, room);
+  const room = rooms.getOrInsertComputed(key, () => new Room({ name, pid: process.pid }, () => rooms.delete(key)));
   room.join(socket);
 });
 

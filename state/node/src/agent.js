@@ -95,9 +95,8 @@ export class Agent {
    * @param {boolean} isForAgent
    */
   takeRight(isForAgent) {
-    const taking = this.#taking.get(isForAgent) ?? this.#askForRight(isForAgent).finally(() => this.#taking.delete(isForAgent));
-    this.#taking.set(isForAgent, taking);
-    return taking;
+    const ask = () => this.#askForRight(isForAgent).finally(() => this.#taking.delete(isForAgent));
+    return this.#taking.getOrInsertComputed(isForAgent, ask);
   }
 
   /** @param {boolean} isForAgent */

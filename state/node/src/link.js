@@ -1,7 +1,7 @@
 // One connection to berth agent, with calls in both directions. berth's docs/internals/link.md describes the protocol.
 
 import { connect } from "node:net";
-import { inspect, types } from "node:util";
+import { inspect } from "node:util";
 import { HandlerError } from "./error.js";
 
 /**
@@ -136,7 +136,8 @@ export class Link {
  */
 export function describe(error, withStack = false) {
   if (error instanceof HandlerError) return describe(error.cause, true);
-  const isError = error instanceof Error || types.isNativeError(error); // Jest has its own Error
+  // Under Jest, Node.js's own errors are no instances of Error. Some libraries' errors only inherit from it.
+  const isError = Error.isError(error) || error instanceof Error;
   if (!isError) return `thrown: ${inspect(error)}`.slice(0, ERROR_LENGTH_MAX);
   const frames = withStack ? String(error.stack).split("\n").filter((line) => /^\s+at /.test(line)) : [];
   return [`${error.name}: ${error.message}`, ...frames].join("\n").slice(0, ERROR_LENGTH_MAX);

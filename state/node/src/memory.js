@@ -23,9 +23,7 @@ export class MemoryStore {
 
   /** @param {string} table */
   databaseOf(table) {
-    const database = this.#tables.get(table) ?? new MemoryDatabase(this.onWrite);
-    this.#tables.set(table, database);
-    return database;
+    return this.#tables.getOrInsertComputed(table, () => new MemoryDatabase(this.onWrite));
   }
 }
 

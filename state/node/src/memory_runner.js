@@ -57,9 +57,11 @@ export class MemoryRunner {
   /** Starts the work that is due, and waits until any work ends or writes. It returns false if nothing is running. */
   async #runRound() {
     let hasChanged = false;
-    const changed = new Promise((resolve) => {
-      this.#wake = () => resolve((hasChanged = true));
-    });
+    const { promise: changed, resolve } = Promise.withResolvers();
+    this.#wake = () => {
+      hasChanged = true;
+      resolve(true);
+    };
     const stored = await this.#findWork();
     if (hasChanged) return true; // the search has overlapped a change, so its result may be stale
 
@@ -165,13 +167,5 @@ function nameOf({ owner, entry }) {
  * @param {Fields[]} entries of one key
  */
 function lanesOf(entries) {
-  /** @type {Map<string, Fields[]>} */
-  const lanes = new Map();
-  for (const entry of entries) {
-    const name = entry.to ?? entry.t;
-    const lane = lanes.get(name) ?? [];
-    lane.push(entry);
-    lanes.set(name, lane);
-  }
-  return lanes.values();
+  return Map.groupBy(entries, (entry) => entry.to ?? entry.t).values();
 }

@@ -32,7 +32,7 @@ export function register(entry) {
   const { pool, table, tableId, kind, hasAlarms } = entry;
   const name = `${table}/${kind}`;
   const nameWithId = `${name}/${tableId}`;
-  const names = namesByPool.get(pool) ?? new Set();
+  const names = namesByPool.getOrInsertComputed(pool, () => new Set());
 
   // Each would keep copies, and a read would miss the other's writes.
   if (names.has(name) || namesWithId.has(nameWithId)) {
@@ -43,7 +43,7 @@ export function register(entry) {
     throw new TypeError(`the kind ${kind} already has a deadline in another table, or jobs or messages, and a key has only one alarm`);
   }
 
-  namesByPool.set(pool, names.add(name));
+  names.add(name);
   if (tableId) namesWithId.add(nameWithId);
   if (hasAlarms) timed.add(entry);
   return () => {

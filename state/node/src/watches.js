@@ -68,12 +68,12 @@ export class Watches {
    */
   async *watch(owner, read, initial, signal) {
     const watcher = new Watcher(owner); // before the first read, so that no change falls between the two
-    const watchers = this.#watchers.get(owner.identity) ?? new Set();
+    const watchers = this.#watchers.getOrInsertComputed(owner.identity, () => new Set());
     const remove = () => {
       if (watchers.delete(watcher) && watchers.size === 0) this.#watchers.delete(owner.identity);
       watcher.wake();
     };
-    this.#watchers.set(owner.identity, watchers.add(watcher));
+    watchers.add(watcher);
     signal?.addEventListener("abort", remove);
     try {
       for (let last; ; await watcher.news()) {

@@ -11,8 +11,7 @@ const histories = new Map();
 io.of("/").adapter.on("delete-room", (room) => histories.delete(room));
 io.on("connection", (socket) => {
   const room = String(socket.handshake.query.room);
-  const history = histories.get(room) ?? new Set(JSON.parse(String(load(room) ?? "[]")));
-  histories.set(room, history);
+  const history = histories.getOrInsertComputed(room, () => new Set(JSON.parse(String(load(room) ?? "[]"))));
   socket.join(room);
   socket.emit("history", [...history]);
   socket.on("say", (text, acknowledge) => {
