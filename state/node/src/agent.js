@@ -95,8 +95,8 @@ export class Agent {
    * @param {boolean} isForAgent
    */
   takeRight(isForAgent) {
-    const ask = () => this.#askForRight(isForAgent).finally(() => this.#taking.delete(isForAgent));
-    return this.#taking.getOrInsertComputed(isForAgent, ask);
+    const askOnce = () => this.#askForRight(isForAgent).finally(() => this.#taking.delete(isForAgent));
+    return this.#taking.getOrInsertComputed(isForAgent, askOnce);
   }
 
   /** @param {boolean} isForAgent */
