@@ -28,6 +28,9 @@ const BatchMax = apiv1.BatchMax
 type Client struct {
 	clientView
 
+	config       Config        // with its defaults; never changes
+	placeTimeout time.Duration // replaces config.Timeout for calls that may place an identity
+
 	conn   *Conn
 	api    apiv1.PlacementsClient
 	cache  *lookupCache       // nil without a cache
@@ -36,6 +39,8 @@ type Client struct {
 
 	locality *locality      // supplies the hint for the prefer-local strategy
 	metrics  *clientMetrics // nil without Config.MeterProvider
+	tracing  *tracing       // nil without Config.TracerProvider
+	warnings *warnings
 
 	triage *staleLookups // finds the resolutions that need not wait in an overload
 
@@ -57,13 +62,14 @@ func Open(c Config) (*Client, error) {
 		return nil, fmt.Errorf("config: MeterProvider: %w", err)
 	}
 	c.Hooks = metrics.observe(c.Hooks)
-	conn, err := newConn(c)
-	if err != nil {
+	client := &Client{
+		config: c, placeTimeout: placeTimeout, leases: &leaseclock.Poller{}, locality: &locality{configured: c.Near},
+		metrics: metrics, tracing: newTracing(c.TracerProvider), warnings: newWarnings(c.Logger), hasLogger: hasLogger,
+	}
+	if client.conn, err = newConn(c, placeTimeout, client.warnings, client.tracing); err != nil {
 		return nil, err
 	}
-	conn.placeTimeout = placeTimeout
-	client := &Client{conn: conn, api: apiv1.NewPlacementsClient(conn), leases: &leaseclock.Poller{}, hasLogger: hasLogger}
-	client.locality, client.metrics = &locality{configured: c.Near}, metrics
+	client.api = apiv1.NewPlacementsClient(client.conn)
 	client.owners = routing.NewOwners(ownerChecker{client})
 	client.triage = newStaleLookups(client, func() bool { return true })
 	if c.Cache > 0 {
@@ -149,7 +155,7 @@ func ageOf(r *apiv1.Read) time.Duration {
 //
 // Lookup returns [ErrNotPlaced], [ErrUnsettled], [ErrUnavailable] or [ErrInvalid].
 func (c *Client) Lookup(ctx context.Context, id placement.Identity) (Placement, error) {
-	hook := c.conn.config.Hooks.Lookup
+	hook := c.config.Hooks.Lookup
 	if hook == nil {
 		return c.lookup(ctx, id)
 	}
@@ -191,7 +197,7 @@ var lookupCalls = sync.Pool{New: func() any { return new(lookupCall) }}
 // lookupRemote sends a lookup to a server, and caches the result. r may be nil.
 func (c *Client) lookupRemote(ctx context.Context, id placement.Identity, r *Read) (Placement, error) {
 	x := lookupCalls.Get().(*lookupCall)
-	x.call = call{method: apiv1.Placements_Lookup_FullMethodName, args: &x.req, reply: &x.resp, scratch: &x.placement}
+	x.call = newCall(apiv1.Placements_Lookup_FullMethodName, &x.req, &x.resp, &x.placement)
 	x.req = apiv1.LookupRequest{Kind: id.Kind, Key: id.Key}
 	if r != nil {
 		r.apply(&x.req)
@@ -238,7 +244,7 @@ func (c *Client) LookupAll(ctx context.Context, ids []placement.Identity) ([]Res
 				Err:       itemError(part[i], r.Error),
 			})
 		}
-		if h := c.conn.config.Hooks.Lookup; h != nil {
+		if h := c.config.Hooks.Lookup; h != nil {
 			eachResult(len(part), results[done:], err, func(r Result) { h(r.Placement, r.Err, time.Since(begin)) })
 		}
 		if err != nil {
@@ -313,7 +319,7 @@ func (c *Client) placeOn(
 ) (p Placement, created bool, err error) {
 	begin := time.Now()
 	x := placeCalls.Get().(*placeCall)
-	x.call = call{method: apiv1.Placements_Place_FullMethodName, args: &x.req, reply: &x.resp, scratch: &x.placement}
+	x.call = newCall(apiv1.Placements_Place_FullMethodName, &x.req, &x.resp, &x.placement)
 	x.retry = apiv1.Retry{}
 	x.req = apiv1.PlaceRequest{
 		Kind:  id.Kind,
@@ -328,7 +334,7 @@ func (c *Client) placeOn(
 		p, created = c.addToCache(placementOf(x.resp.Placement, x.resp.Read)), x.resp.Created
 		placeCalls.Put(x)
 	}
-	if h := c.conn.config.Hooks.Place; h != nil {
+	if h := c.config.Hooks.Place; h != nil {
 		h(p, created, err, time.Since(begin))
 	}
 	return p, created, err
@@ -353,7 +359,7 @@ func (c *Client) PlaceAllWith(ctx context.Context, ids []placement.Identity, o P
 		} else {
 			results = append(results, placed...)
 		}
-		if h := c.conn.config.Hooks.Place; h != nil {
+		if h := c.config.Hooks.Place; h != nil {
 			eachResult(len(part), placed, err, func(r Result) { h(r.Placement, r.Created, r.Err, time.Since(begin)) })
 		}
 		if err != nil {
@@ -441,7 +447,7 @@ func (r *Read) apply(req *apiv1.LookupRequest) {
 func (c *Client) LookupAt(ctx context.Context, id placement.Identity, r Read) (Placement, error) {
 	begin := time.Now()
 	p, err := c.lookupRemote(ctx, id, &r)
-	if h := c.conn.config.Hooks.Lookup; h != nil {
+	if h := c.config.Hooks.Lookup; h != nil {
 		h(p, err, time.Since(begin))
 	}
 	return p, err

@@ -84,7 +84,7 @@ func (r *lookupCache) getOrFetch(ctx context.Context, id placement.Identity, fet
 
 // usable reports whether a call with ctx may be served from the cache.
 func (r *lookupCache) usable(ctx context.Context) bool {
-	return r.watcher.fresh() && !r.client.conn.closed.Load() && ctx.Err() == nil
+	return r.watcher.fresh() && !r.client.conn.isClosed() && ctx.Err() == nil
 }
 
 // fetchOnce calls fetch, or waits for a fetch among flights.
@@ -93,9 +93,9 @@ func (r *lookupCache) fetchOnce(
 ) (Placement, error) {
 	r.start()
 	if _, ok := ctx.Deadline(); !ok {
-		timeout := r.client.conn.config.Timeout
+		timeout := r.client.config.Timeout
 		if flights == &r.resolves {
-			timeout = r.client.conn.placeTimeout
+			timeout = r.client.placeTimeout
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)

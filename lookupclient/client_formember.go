@@ -55,18 +55,18 @@ func (c *Client) forMember() *memberClient {
 	return &memberClient{
 		memberCalls: c,
 		members:     apiv1.NewMembersClient(c.conn),
-		callTimeout: c.conn.config.Timeout,
-		servers:     c.conn.cluster,
-		tlsKeys:     c.conn.keys,
+		callTimeout: c.config.Timeout,
+		servers:     c.conn.servers(),
+		tlsKeys:     c.conn.tlsKeys(),
 		peerKeys:    &c.owners.Keys,
 		leases:      c.leases,
 		knownIndex:  c.conn.knownIndex,
-		logger:      c.conn.config.Logger,
-		warnings:    c.conn.warnings,
+		logger:      c.config.Logger,
+		warnings:    c.warnings,
 		metrics:     c.metrics,
-		tracing:     c.conn.tracing,
-		isClosed:    c.conn.closed.Load,
-		closed:      c.conn.ctx.Done(),
+		tracing:     c.tracing,
+		isClosed:    c.conn.isClosed,
+		closed:      c.conn.done(),
 	}
 }
 
@@ -75,20 +75,19 @@ func (c *Client) forMember() *memberClient {
 func (c *Client) lookUpAtLeader(ctx context.Context, id placement.Identity, timeout time.Duration) (*apiv1.BatchLookupResponse, error) {
 	ctx, cancel := context.WithTimeoutCause(withoutMetadata(ctx), timeout, errCallTimeout)
 	defer cancel()
-	ctx = context.WithValue(ctx, atLeaderKey{}, true)
-	return c.api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}}})
+	return c.api.BatchLookup(preferLeader(ctx), &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}}})
 }
 
 // dialableAddress returns a member's address. It replaces a wildcard host, as in ":8080", which would send each
 // caller to the caller's own machine.
 func (c *Client) dialableAddress(ctx context.Context, member placement.MemberID, address string) string {
-	servers := c.conn.config.Servers
-	if c.conn.config.Dial != nil {
+	servers := c.config.Servers
+	if c.config.Dial != nil {
 		servers = nil // they are on another network, about which this machine's DNS and routes say nothing
 	}
 	replacement := advertise.ReplaceWildcard(ctx, address, servers)
 	if replacement != address {
-		c.conn.config.Logger.Warn(
+		c.config.Logger.Warn(
 			"callers cannot dial the member's wildcard address, so it was replaced; set the address if the replacement is wrong",
 			"member", member, "address", address, "replacement", replacement)
 	}

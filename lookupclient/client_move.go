@@ -97,7 +97,7 @@ func (c *Client) pollContext(ctx context.Context) (context.Context, context.Canc
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeoutCause(ctx, pollWaitMax+c.conn.config.Timeout, errCallTimeout)
+	return context.WithTimeoutCause(ctx, pollWaitMax+c.config.Timeout, errCallTimeout)
 }
 
 // markOutcomeUnknown converts a "nothing was changed" error of a Remove or Move call into an

@@ -16,15 +16,15 @@ import (
 // resolveWithPermit is like lookUpOrPlace, but first waits for room in the window of id's kind.
 func (c *Client) resolveWithPermit(ctx context.Context, id placement.Identity, x *resolution) (p Placement, created bool, err error) {
 	// A caller that limits its attempts wants a quick error, and the queue may be waiting for an activation.
-	if c.conn.config.Attempts != 0 || workpool.IsActivating(ctx) {
+	if c.config.Attempts != 0 || workpool.IsActivating(ctx) {
 		return c.lookUpOrPlace(ctx, id, x.own, nil)
 	}
-	permit, isFull := c.conn.overload.Begin(id.Kind)
+	permit, isFull := c.conn.beginResolve(id.Kind)
 	defer func() { permit.End(created) }()
 	if isFull {
 		if _, ok := ctx.Deadline(); !ok { // the wait counts toward the call's timeout
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, c.conn.placeTimeout)
+			ctx, cancel = context.WithTimeout(ctx, c.placeTimeout)
 			defer cancel()
 		}
 		if err := c.awaitRoom(ctx, id, x, permit); err != nil {
@@ -32,19 +32,6 @@ func (c *Client) resolveWithPermit(ctx context.Context, id placement.Identity, x
 		}
 	}
 	return c.lookUpOrPlace(ctx, id, x.own, permit)
-}
-
-// permitOf returns the permit for the retries of a call, or nil if they only back off.
-func (c *Conn) permitOf(rpc *call) *overload.Permit {
-	if rpc.permit != nil {
-		return rpc.permit
-	}
-	place, isPlace := rpc.args.(*apiv1.PlaceRequest)
-	wantsQuickError := c.config.Attempts != 0
-	if !isPlace || !place.LookupFirst || wantsQuickError {
-		return nil
-	}
-	return c.overload.SkipWindow(place.Kind)
 }
 
 // awaitRoom waits only if id may be new, because the leader rejects no other identity for its members' load.
@@ -56,7 +43,7 @@ func (c *Client) awaitRoom(ctx context.Context, id placement.Identity, x *resolu
 	default:
 		return nil
 	}
-	if permit.Wait(ctx, c.conn.ctx.Done()) {
+	if permit.Wait(ctx, c.conn.done()) {
 		return nil
 	}
 	if ctx.Err() == nil {

@@ -115,6 +115,8 @@ const (
 	timeoutDefault = 5 * time.Second
 	timeoutMax     = time.Minute
 
+	hedgeAfterDefault = 50 * time.Millisecond
+
 	clusterBytesMax = 64
 )
 

@@ -43,19 +43,21 @@ type Conn struct {
 	indexSeenAt time.Time // when a response last carried an index
 }
 
-func newConn(c Config) (*Conn, error) {
+// newConn returns a connection, which dials on first use. c is valid, and has its defaults. t may be nil.
+func newConn(c Config, placeTimeout time.Duration, w *warnings, t *tracing) (*Conn, error) {
 	keys, err := mtls.OpenWithCRL(c.TLS, c.CRLFile)
 	if err != nil {
 		return nil, fmt.Errorf("config: %w", err)
 	}
 	keys.ShareAdoptedCRLs() // with package peertls
 	conn := &Conn{
-		config:      c,
-		keys:        keys,
-		tracing:     newTracing(c.TracerProvider),
-		warnings:    newWarnings(c.Logger),
-		hedgeBudget: hedgeBudget{refunds: make(chan struct{})},
-		batchWindow: semaphore.NewWeighted(batchWindow),
+		config:       c,
+		placeTimeout: placeTimeout,
+		keys:         keys,
+		tracing:      t,
+		warnings:     w,
+		hedgeBudget:  hedgeBudget{refunds: make(chan struct{})},
+		batchWindow:  semaphore.NewWeighted(batchWindow),
 	}
 	conn.cluster, err = balancer.NewCluster(balancer.Config{
 		Servers:     c.Servers,
@@ -78,12 +80,6 @@ func newConn(c Config) (*Conn, error) {
 // Cluster returns the ID of the cluster: [Config.Cluster] if it is set, and otherwise the ID of the
 // first cluster that responded. It is empty before any has responded.
 func (c *Conn) Cluster() string { return c.cluster.ID.Get() }
-
-func (c *Conn) knownIndex() uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.index
-}
 
 // observeIndex records the log index of a response.
 func (c *Conn) observeIndex(reply any) {

@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	hedgeAfterDefault = 50 * time.Millisecond
 	// hedgeLatencyFactor times the latency of the nearest server is the minimum hedging delay.
 	hedgeLatencyFactor = 4
 	// One in hedgeEvery lookups may be hedged, plus a burst of hedgeBurst.

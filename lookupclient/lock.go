@@ -154,7 +154,7 @@ const (
 // TTL from the time of the request, so each call waits for at most half a TTL. All calls share one
 // request ID, so a call that an unresponsive server delivers late creates no new claim.
 func (s *Session) requestLock(ctx context.Context, l *Lock, o LockOptions, wait bool) error {
-	waitPerCall, margin := min(s.ttl/2, acquireWaitMax), s.client.conn.config.Timeout
+	waitPerCall, margin := min(s.ttl/2, acquireWaitMax), s.client.config.Timeout
 	if wait {
 		margin = max(margin, s.ttl) // keep the place in the queue until the session itself would expire
 	}

@@ -112,5 +112,5 @@ func (c *Client) loggerOrDefault() *slog.Logger {
 	if !c.hasLogger {
 		return slog.New(safeHandler{slog.Default().Handler()})
 	}
-	return c.conn.config.Logger
+	return c.config.Logger
 }

@@ -98,7 +98,7 @@ type watcher struct {
 
 // run watches until the caller's loop exits, or there is an error to yield.
 func (w *watcher) run(ctx context.Context) {
-	w.backoff = newBackoffPolicy().normal
+	w.backoff = newBackoff()
 	for {
 		err := w.readStream(ctx)
 		if err == nil {
@@ -136,7 +136,7 @@ func (w *watcher) request() *apiv1.WatchRequest {
 // historyLost reports whether the events after position are unavailable: every server was tried, or
 // the cluster was restored.
 func (w *watcher) historyLost() bool {
-	return w.restored || w.compacted >= 2*len(w.client.conn.cluster.Endpoints.All())
+	return w.restored || w.compacted >= 2*len(w.client.conn.servers().Endpoints.All())
 }
 
 // readStream opens one stream and yields its updates. It returns nil if the caller's loop exited.
@@ -186,7 +186,7 @@ func (w *watcher) waitToRetry(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if conn.closed.Load() {
+	if conn.isClosed() {
 		return errClientClosed
 	}
 	if w.onError != nil {
@@ -206,7 +206,7 @@ func (w *watcher) waitToRetry(ctx context.Context, err error) error {
 	}
 	w.outage.observe(e)
 	if e != nil {
-		conn.warnings.failed(apiv1.Placements_Watch_FullMethodName, e)
+		w.client.warnings.failed(apiv1.Placements_Watch_FullMethodName, e)
 	}
 	if conn.givesUp(w.outage) {
 		return err
@@ -214,7 +214,7 @@ func (w *watcher) waitToRetry(ctx context.Context, err error) error {
 	select {
 	case <-time.After(w.backoff.NextBackOff()):
 		return nil
-	case <-conn.ctx.Done():
+	case <-conn.done():
 		return errClientClosed
 	case <-ctx.Done():
 		return context.Cause(ctx)
