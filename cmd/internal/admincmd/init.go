@@ -76,7 +76,8 @@ func runInit(a *cli.App, hosts []string) error {
 	return a.Printer.Print(result, func(r *output.Rows) { printInit(r, plan, result) })
 }
 
-// warnOfOverrides warns of variables that would lead the next command away from the named context.
+// warnOfOverrides warns if environment variables override settings of the named context. The commands that
+// berth init prints would then not use the new cluster's servers or certificates.
 func warnOfOverrides(a *cli.App, name string) {
 	saved, err := cli.LoadContexts()
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// AcceptedInode returns the inode of the other end of conn, which must be on this machine. It returns
-// 0 if no process has accepted the connection yet, or the kernel lacks sock_diag(7).
+// AcceptedInode returns the inode of the socket at the other end of conn, which must be on this machine. The
+// inode shows which process has accepted the connection. AcceptedInode returns 0 if no process has accepted
+// the connection yet, or if the kernel lacks sock_diag(7).
 func AcceptedInode(conn net.Conn) uint32 {
 	if peer, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 		state, _ := queryTCP(peer, conn.LocalAddr().(*net.TCPAddr))
@@ -17,7 +18,8 @@ func AcceptedInode(conn net.Conn) uint32 {
 	var own unix.Stat_t
 	if socket, ok := conn.(syscall.Conn); ok {
 		if raw, err := socket.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) { _ = unix.Fstat(int(fd), &own) }) // no socket has inode 0
+			// If this fails, own.Ino stays 0. No socket has that inode, so unixPeer then returns 0.
+			_ = raw.Control(func(fd uintptr) { _ = unix.Fstat(int(fd), &own) })
 		}
 	}
 	return unixPeer(uint32(own.Ino))

@@ -7,16 +7,18 @@ import (
 	"github.com/berth/berth/cmd/internal/proctree"
 )
 
-// stepInterval is how often berth looks for background steps. An exit usually wakes it earlier, but
-// no signal reports a step that has become a daemon.
+// stepInterval is how often berth checks whether background steps are still running. When a step exits, a
+// signal usually wakes berth earlier. But a step also ends by becoming a daemon, and no signal reports that.
 const stepInterval = time.Second
 
-// awaitSteps keeps the lock while the command's background steps run, as flock(1) does. It reports
-// whether the job has to be stopped.
+// awaitSteps runs after the command has exited. The command may have left background steps, which are
+// processes that still run in berth's session. Like flock(1), awaitSteps keeps the lock until those have
+// exited. It reports whether the job must be stopped, because ctx is done or the lock is lost.
 func (r *Runner) awaitSteps(ctx context.Context) (mustStop bool) {
 	steps, running := r.job.Steps()
 	if running {
-		go r.OnBackgroundSteps(formatPIDs(proctree.PIDs(steps))) // a blocked output must not delay a stop
+		// The callback prints a message, which can block. That must not delay a stop.
+		go r.OnBackgroundSteps(formatPIDs(proctree.PIDs(steps)))
 		r.startWitness()
 	}
 	for ; running; _, running = r.job.Steps() {
@@ -30,7 +32,8 @@ func (r *Runner) awaitSteps(ctx context.Context) (mustStop bool) {
 		case <-time.After(stepInterval):
 		}
 	}
-	if ctx.Err() != nil { // a signal to the process group may have ended the steps
+	// A signal to the whole process group can end the steps before the loop has seen that ctx is done.
+	if ctx.Err() != nil {
 		return true
 	}
 	if daemons := r.job.List(); len(daemons) > 0 {

@@ -8,28 +8,34 @@ import (
 	"github.com/berth/berth/cmd/internal/proctree"
 )
 
-// trapPhase lets the scripts that have a trap react to a lost lock, before the rest of the job gets SIGTERM.
+// trapPhase is the first phase of stopping a job that has lost its lock. It lets the shell scripts that trap
+// SIGTERM react, before the rest of the job gets SIGTERM. A step of a script is a child process that the
+// script had when it got the signal.
 //
-// Such a script survives SIGTERM. If its step were interrupted and its trap lacks exit, it would continue, and
-// publish what the step has left half done. So only the script gets SIGTERM, and its steps keep running.
-// The other processes are suspended meanwhile. If they ran, they could take the script's exit for the end
-// of their input. If they died, its steps could make that mistake.
+// A script with a trap survives SIGTERM, and continues after the trap unless the trap calls exit. If berth
+// also interrupted the script's current step, the script could go on to publish what that step has left half
+// done. So only the script gets SIGTERM, and its steps keep running.
 //
-// The phase ends when no such script has a step left. At the deadline berth kills those that do, so that
-// their steps still have time to handle SIGTERM.
+// Meanwhile berth suspends the job's other processes, because they may share a pipe with the script. If they
+// kept running, they could mistake the script's exit for the regular end of their input. If they died, the
+// script's steps could make the same mistake.
+//
+// The phase ends when no such script has a step left. At the deadline, berth kills the scripts that still
+// have steps, so that those steps still have time to handle SIGTERM in the next phase.
 type trapPhase struct {
 	deadline time.Time
 	onKill   func(script proctree.Process)
 
 	signaled map[proctree.ID]bool // the scripts that have had SIGTERM
-	steps    map[proctree.ID]bool // their children at that time
+	steps    map[proctree.ID]bool // the children that those scripts had at that time
 }
 
 func newTrapPhase(deadline time.Time, onKill func(proctree.Process)) *trapPhase {
 	return &trapPhase{deadline: deadline, onKill: onKill, signaled: map[proctree.ID]bool{}, steps: map[proctree.ID]bool{}}
 }
 
-// advance sends the signals that are due, and reports whether the phase has ended.
+// advance sends the signals that are due, and reports whether the phase has ended. left lists the processes
+// of the job that are still running.
 func (t *trapPhase) advance(left []proctree.Process) (ended bool) {
 	work := t.withoutCleanup(left)
 	scripts := t.awaitedScripts(work)
@@ -59,8 +65,9 @@ func (t *trapPhase) terminate(script proctree.Process, work []proctree.Process) 
 	script.Signal(syscall.SIGCONT)
 }
 
-// awaitedScripts returns the scripts with a trap that lack SIGTERM, or still have a step. It omits those
-// below another, because they are part of its step.
+// awaitedScripts returns the scripts that keep the phase going: those with a trap that have not had SIGTERM
+// yet, and those that have had it and still have a step. It omits a script that descends from another such
+// script, because the inner script is part of the outer script's step.
 func (t *trapPhase) awaitedScripts(work []proctree.Process) (scripts []proctree.Process) {
 	for _, p := range work {
 		lacksSignal := !t.signaled[p.ID] && p.IsShellWithTrap()
@@ -73,7 +80,9 @@ func (t *trapPhase) awaitedScripts(work []proctree.Process) (scripts []proctree.
 	return slices.DeleteFunc(scripts, func(p proctree.Process) bool { return !slices.Contains(notBelow, p) })
 }
 
-// withoutCleanup omits what the scripts have started since their SIGTERM.
+// withoutCleanup returns left without the processes that the scripts have started since their SIGTERM, and
+// without the descendants of those. Such processes are the cleanup that a trap runs, so the phase neither
+// suspends them nor waits for them.
 func (t *trapPhase) withoutCleanup(left []proctree.Process) []proctree.Process {
 	scripts := slices.DeleteFunc(slices.Clone(left), func(p proctree.Process) bool { return !t.signaled[p.ID] })
 	cleanup := slices.DeleteFunc(proctree.Children(left, scripts...), func(p proctree.Process) bool { return t.steps[p.ID] })

@@ -11,31 +11,36 @@ import (
 	"syscall"
 )
 
-// This file is berth's side of the guard: a second process of berth's binary, which is the parent of
-// the command, and kills the tree if berth dies. guard_linux.go has the guard's side.
+// If berth is killed, the command and its descendants must not keep running. So berth starts the command
+// through a guard: a second process of berth's binary, which is the command's parent, and kills the whole
+// tree if berth dies. This file is berth's side, and guard_linux.go is the guard's side.
 //
-// The two share a socket, which the kernel closes when berth dies:
+// berth and the guard share a socket. The kernel closes berth's end when berth dies, which is how the guard
+// notices. The protocol on the socket is:
 //
 //  1. berth sends a guardRequest.
-//  2. The guard starts the command, and sends its pid, or a negative errno.
-//  3. The guard sends the command's exit status.
+//  2. The guard starts the command, and sends the command's pid, or a negative errno.
+//  3. When the command exits, the guard sends its exit status.
 //  4. The guard exits when it has no child left.
 //
-// After each child's exit, the guard sends SIGCHLD to berth, as the kernel would without a guard.
+// Whenever a child of the guard exits, the guard sends SIGCHLD to berth, as the kernel would if berth were
+// the parent.
 
-// guardName is the guard's name in ps. It lacks "berth", so that pkill -9 berth spares the guard.
+// guardName is the guard's name in ps. The name does not contain "berth", so that pkill -9 berth spares the
+// guard, which can then kill the tree.
 const guardName = "tree-guard"
 
-// guardRequest is the command to start. It is not in the guard's arguments, where pkill -f would match it.
+// guardRequest describes the command to start. berth sends it over the socket instead of passing it as the
+// guard's arguments, because a pkill -f for the command would otherwise match the guard too.
 type guardRequest struct {
 	Path, Dir   string
 	Args, Env   []string
 	HasOwnGroup bool
 }
 
-// guard is the handle of that process. The zero value is a guard that does not run.
+// guard is berth's handle of the guard process. The zero value means that no guard is running.
 type guard struct {
-	pid    int // zero unless it has yet to be reaped
+	pid    int // zero once the guard has been reaped
 	socket *os.File
 }
 
@@ -45,7 +50,8 @@ func startGuard(cmd *exec.Cmd) (g guard, pid int, err error) {
 		return guard{}, 0, cmd.Err
 	}
 	if g, err = execGuard(cmd); err != nil {
-		return guard{}, 0, fmt.Errorf("start %s: %v", guardName, err) // not wrapped, or the command would seem to be missing
+		// The error is not wrapped, because the caller would take a missing file for a missing command.
+		return guard{}, 0, fmt.Errorf("start %s: %v", guardName, err)
 	}
 	request := guardRequest{Path: cmd.Path, Dir: cmd.Dir, Args: cmd.Args, Env: cmd.Env, HasOwnGroup: cmd.SysProcAttr.Setpgid}
 	var response int32
@@ -66,14 +72,16 @@ func startGuard(cmd *exec.Cmd) (g guard, pid int, err error) {
 
 // execGuard starts a guard with the standard files of cmd.
 func execGuard(cmd *exec.Cmd) (guard, error) {
-	// The guard's end keeps its number. ExtraFiles would replace descriptor 3, which berth's own parent
-	// may have meant for the command.
+	// The guard inherits its end of the socket under whatever number that has, and gets the number as an
+	// argument. Cmd.ExtraFiles would put the socket at descriptor 3, and so replace a descriptor that berth's
+	// own parent may have meant for the command.
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		return guard{}, err
 	}
 	defer func() { _ = syscall.Close(ends[1]) }()
-	syscall.CloseOnExec(ends[0]) // only the Tree starts processes, so none has inherited it
+	// Only the Tree starts processes, so no child can have inherited berth's end before this call.
+	syscall.CloseOnExec(ends[0])
 	socket := os.NewFile(uintptr(ends[0]), guardName)
 	process := &exec.Cmd{
 		Path: "/proc/self/exe", Args: []string{guardName, strconv.Itoa(ends[1])},
@@ -98,7 +106,7 @@ func (g *guard) commandStatus() (status int, ok bool) {
 	return int(message[0]), n == 1
 }
 
-// dismiss kills and reaps the guard, which leaves its children running.
+// dismiss kills and reaps the guard. The guard's children keep running.
 func (g *guard) dismiss() {
 	if g.pid == 0 {
 		return
@@ -112,6 +120,7 @@ func (g *guard) dismiss() {
 	g.recordExit()
 }
 
+// recordExit resets g after the guard has been reaped.
 func (g *guard) recordExit() {
 	_ = g.socket.Close()
 	*g = guard{}

@@ -15,8 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A guard never reaches main. So it skips the rest of berth's initialization, and any binary with
-// this package can be one. It also stays on the main thread, whose exit would kill the command.
+// init turns the process into a guard if berth has started it as one, and then never returns. Running the
+// guard here instead of in main has three effects. The guard skips the rest of berth's initialization. Any
+// binary that contains this package can be a guard, including a test. And the guard stays on the main thread,
+// which matters because the kernel kills the command when the thread that started it exits.
 func init() {
 	if len(os.Args) != 2 || os.Args[0] != guardName {
 		return
@@ -28,11 +30,12 @@ func init() {
 	syscall.Exit(0) // with the race detector, os.Exit would first sleep for a second
 }
 
-// needsGuard reports whether a guard can and must kill the tree if berth dies. It finds the processes
-// in /proc. If PID 1 dies, the kernel kills them.
+// needsGuard reports whether berth should start the command through a guard. The guard finds the processes in
+// /proc, so /proc must belong to berth's PID namespace. If berth is PID 1, it needs no guard, because the
+// kernel kills all processes of the namespace when berth dies.
 func needsGuard() bool { return procIsOwn() && os.Getpid() != 1 }
 
-// runGuard is the life of a guard, as guard.go describes it.
+// runGuard is the main function of a guard. guard.go describes its protocol with berth.
 func runGuard(socket *os.File) {
 	berth := os.Getppid()
 	surviveSignals()
@@ -49,8 +52,9 @@ func runGuard(socket *os.File) {
 		_ = binary.Write(socket, binary.NativeEndian, -int32(errno))
 		return
 	}
-	// The command has inherited berth's process group. The guard leaves it, to survive a SIGKILL to that
-	// group. It leaves the session too, or the kernel would take it for a shell that can resume the group.
+	// The command has inherited berth's process group by now, so the guard can leave that group. It must, in
+	// order to survive a SIGKILL to the group. The guard also leaves the session. Otherwise the kernel would
+	// treat the guard like a shell, which can resume the group after a suspension.
 	_, _ = syscall.Setsid()
 	_ = binary.Write(socket, binary.NativeEndian, int32(tree.pid)) // fails only if berth has died
 
@@ -71,7 +75,7 @@ func runGuard(socket *os.File) {
 		if wasRunning && tree.Exited {
 			_, _ = socket.Write([]byte{byte(tree.Status)})
 		}
-		if hasChildren { // otherwise the guard's own exit sends it
+		if hasChildren { // otherwise the guard exits now, and the kernel sends SIGCHLD
 			_ = syscall.Kill(berth, syscall.SIGCHLD)
 		}
 	}
@@ -83,7 +87,7 @@ func startRequested(socket io.Reader) (*Tree, error) {
 	if err := gob.NewDecoder(socket).Decode(&request); err != nil {
 		return nil, err
 	}
-	// berth has appended the mark.
+	// The last variable is the mark by which a Tree recognizes its processes. berth has appended it.
 	tree := &Tree{mark: request.Env[len(request.Env)-1]}
 	adoptOrphans()
 	return tree, tree.startChild(&exec.Cmd{
@@ -93,10 +97,12 @@ func startRequested(socket io.Reader) (*Tree, error) {
 	})
 }
 
-// surviveSignals drops all signals, without a change to what the command inherits. The guard forwards
-// none, because systemd signals every process, and the command would get its signal twice.
+// surviveSignals makes the guard discard every signal that it can catch. It catches the signals instead of
+// ignoring them, because the command would inherit an ignored signal. The guard forwards no signal: systemd
+// signals every process of a unit, so the command would get its signal twice.
 func surviveSignals() {
-	// Of the signals that are ignored at its start, Go leaves only these so.
+	// If berth's parent ignores one of these signals, the command must inherit that, so the guard does not
+	// catch it. For any other signal, the Go runtime has already replaced the inherited setting.
 	inheritable := []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU}
 	dropped := make(chan os.Signal, 1)
 	for sig := syscall.Signal(1); sig <= SignalMax; sig++ {
@@ -105,6 +111,7 @@ func surviveSignals() {
 			signal.Notify(dropped, sig)
 		}
 	}
+	// berth has started the guard with these signals blocked, and the command must not inherit that.
 	blockedAtStart := suspendSignals()
 	_ = unix.PthreadSigmask(unix.SIG_UNBLOCK, &blockedAtStart, nil)
 }

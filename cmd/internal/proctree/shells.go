@@ -9,7 +9,8 @@ import (
 	"syscall"
 )
 
-// shells are the programs that run a trap only between two commands, and then continue their script.
+// shells are the names of the known shells. A shell runs a trap only between two commands, and then continues
+// its script.
 var shells = []string{"sh", "ash", "bash", "busybox", "dash", "ksh", "ksh93", "mksh", "zsh"}
 
 // IsShellWithTrap reports whether p is a shell that handles SIGTERM.
@@ -18,6 +19,6 @@ func (p Process) IsShellWithTrap() bool {
 		return false
 	}
 	path, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", p.pid)) // empty for another user's process
-	path = strings.TrimSuffix(path, " (deleted)")              // its package was upgraded
+	path = strings.TrimSuffix(path, " (deleted)")              // the file was replaced, as in an upgrade
 	return slices.Contains(shells, filepath.Base(path))
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// WorkerSearch finds the descendants of this process that accept connections. It is independent of
-// any [Tree], so another goroutine may use it.
+// WorkerSearch finds out which descendants of this process accept connections. It shares no state with a
+// [Tree], so it may run on another goroutine than the Tree.
 type WorkerSearch struct {
 	candidates []Process // parents before their children
 	acceptors  []Process
@@ -15,11 +15,13 @@ type WorkerSearch struct {
 // NewWorkerSearch returns a search among the processes that run now.
 func NewWorkerSearch() *WorkerSearch { return &WorkerSearch{candidates: descendants()} }
 
-// MayFindSeveral returns false for a single process, also below wrappers.
+// MayFindSeveral reports whether there can be more than one worker. It returns false if the descendants are a
+// single process, or a single chain such as a process below a wrapper script.
 func (s *WorkerSearch) MayFindSeveral() bool { return len(withoutParents(s.candidates)) > 1 }
 
-// Add records the processes that have accepted some connections, given the inodes of their sockets.
-// A helper that was forked since has the socket too, so only its first holder counts.
+// Add records the processes that have accepted some connections. accepted has the inodes of the accepted
+// sockets. A process that was forked after the accept has inherited the socket, so only the first holder of
+// each socket counts, in the order of parents before children.
 func (s *WorkerSearch) Add(accepted []uint32) {
 	unclaimed := map[uint64]bool{}
 	for _, inode := range accepted {
@@ -35,11 +37,12 @@ func (s *WorkerSearch) Add(accepted []uint32) {
 	}
 }
 
-// Workers returns the pids of the processes that have accepted a connection. It omits the parent of
-// another, which may only pass connections on, as in Node.js.
+// Workers returns the pids of the processes that have accepted a connection. It omits a process if one of its
+// children has accepted a connection too. Such a parent may only hand connections to its children, as the
+// primary of a Node.js cluster does.
 func (s *WorkerSearch) Workers() []int { return PIDs(withoutParents(s.acceptors)) }
 
-// withoutParents returns the processes of a list that have no child in it.
+// withoutParents returns the processes in list that have no child in list.
 func withoutParents(list []Process) []Process {
 	isParent := map[int]bool{}
 	for _, p := range list {
@@ -48,7 +51,7 @@ func withoutParents(list []Process) []Process {
 	return slices.DeleteFunc(slices.Clone(list), func(p Process) bool { return isParent[p.pid] })
 }
 
-// descendants returns those of this process, parents before their children.
+// descendants returns the descendants of this process, parents before their children.
 func descendants() []Process {
 	children := map[int][]Process{}
 	for _, p := range listProcesses() {

@@ -11,16 +11,17 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// fitLimitsToMemory sets the limits on placements and alarms that c leaves open, so that a runaway
-// caller gets an error before all servers are killed together.
+// fitLimitsToMemory derives the limits on placements and alarms from the memory in bytes, unless c sets them.
+// Every server holds the whole state, so without a limit one runaway caller would make all servers run out of
+// memory together. With the limit, that caller gets an error instead.
 func fitLimitsToMemory(c *raftnode.Config, memory uint64) {
 	placements := placementsFor(memory)
 	c.PlacementsMax = cmp.Or(c.PlacementsMax, placements)
 	c.AlarmsMax = cmp.Or(c.AlarmsMax, max(1, placements/10))
 }
 
-// placementsFor returns how many placements with UUID keys fit into memory bytes. It interpolates
-// the table under "Memory" in docs/install.md.
+// placementsFor returns how many placements with UUID keys fit into memory bytes. It interpolates the table
+// under "Memory" in docs/install.md: 500,000 in 512 MiB, 3 million in 1 GiB, and 15 million in 3 GiB.
 func placementsFor(memory uint64) int {
 	switch mib := memory >> 20; {
 	case mib >= 1024:
@@ -46,7 +47,7 @@ func usableMemory() uint64 {
 
 // fromGoVariable returns GOMEMLIMIT, as the runtime has parsed it.
 func fromGoVariable() (uint64, error) {
-	limit := debug.SetMemoryLimit(-1) // only reads it
+	limit := debug.SetMemoryLimit(-1) // a negative argument only reads the limit
 	if os.Getenv("GOMEMLIMIT") == "" || limit == math.MaxInt64 {
 		return 0, memlimit.ErrNoLimit
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/internal/mtls"
 )
 
-// These are the paths and the user of the units in deploy/debian.
+// These paths and this user must match the systemd units in deploy/debian.
 const (
 	configDir          = "/etc/berth/"
 	settingsPath       = configDir + "berth.yaml"
@@ -22,9 +22,9 @@ const (
 	serviceUser        = "berth"
 )
 
-// archive returns the tar file of a server, to be unpacked in /. certs is the directory of its
-// certificates. The archive has no directories, because tar would apply their owner and mode to the
-// existing ones.
+// archive returns the tar file of server s, which is meant to be unpacked in /. certs is the directory that
+// contains the server's certificates. The archive has no entries for directories, because tar would apply
+// their owner and mode to directories that already exist, such as /etc.
 func (p *Plan) archive(s Server, certs string) ([]byte, error) {
 	files := []file{
 		{settingsPath, 0o644, p.settings(s)},
@@ -48,7 +48,8 @@ func (p *Plan) archive(s Server, certs string) ([]byte, error) {
 			Mode: int64(f.mode), Uname: "root", Gname: "root",
 		}
 		if filepath.Ext(f.path) == ".key" {
-			// tar looks the name up. If the user does not exist, the key belongs to ID 0, which is root.
+			// Only the service may read a key. tar looks up the user's name on the server. If that user does
+			// not exist, tar uses the header's user ID, which is 0, so the key then belongs to root.
 			header.Uname, header.Mode = serviceUser, 0o600
 		}
 		if err := w.WriteHeader(header); err != nil {
@@ -74,7 +75,8 @@ func (p *Plan) settings(s Server) []byte {
 	line("name: %q", s.Name)
 	line("data-dir: %s", dataDir)
 	line("advertise: %q", s.Host)
-	// On all interfaces, because /etc/hosts may map the machine's own name to loopback.
+	// The server listens on all interfaces instead of its host name, because /etc/hosts may map the machine's
+	// own name to loopback.
 	line(`grpc-addr: ":%s"`, grpcPort)
 	line(`raft-addr: ":%s"`, raftPort)
 	line(`http-addr: ":%s"`, httpPort)
@@ -88,7 +90,7 @@ func (p *Plan) settings(s Server) []byte {
 	return text.Bytes()
 }
 
-// backupSettings returns the variables of the backup job.
+// backupSettings returns the file of environment variables for the backup job.
 func (p *Plan) backupSettings() []byte {
 	var text bytes.Buffer
 	line := func(format string, args ...any) { fmt.Fprintf(&text, format+"\n", args...) }

@@ -13,11 +13,12 @@ import (
 	"github.com/berth/berth/internal/role"
 )
 
-// validity is how long a certificate lasts, as with berth certs.
+// validity is how long a new certificate is valid. berth certs has the same default.
 const validity = 365 * 24 * time.Hour
 
-// issue creates the plan's certificates in the empty directory staging, and the CA if [CertsDir] has
-// none. The files of [CertsDir] that the archives need appear there as symbolic links.
+// issue creates the plan's certificates in the empty directory staging. It also creates the CA there, unless
+// [CertsDir] has one. If the archives need an existing file of CertsDir, issue puts a symbolic link to that
+// file into staging. Only regular files are later copied from staging to CertsDir.
 func (p *Plan) issue(staging string) error {
 	if err := p.reuseAuthority(staging); err != nil {
 		return err
@@ -51,7 +52,7 @@ func (p *Plan) issue(staging string) error {
 	return nil
 }
 
-// reuseAuthority links the CA of [CertsDir] into staging, if there is one.
+// reuseAuthority links the files of the CA in [CertsDir] into staging. Only a new cluster may have no CA yet.
 func (p *Plan) reuseAuthority(staging string) error {
 	if cert := filepath.Join(CertsDir, mtls.AuthorityCert); !exists(cert) {
 		if p.IsNewCluster() {
@@ -69,7 +70,8 @@ func (p *Plan) reuseAuthority(staging string) error {
 	return link(staging, mtls.AuthorityCert, mtls.AuthorityKey, mtls.AuthorityCRL)
 }
 
-// reuseBackupCertificate links the backup job's files into staging, if the servers would accept them.
+// reuseBackupCertificate links the existing certificate and key of the backup job into staging. It returns an
+// error if the servers would reject that certificate for a backup.
 func reuseBackupCertificate(staging string, authority *mtls.Authority) error {
 	path := filepath.Join(CertsDir, backupName+".crt")
 	cert, err := mtls.ReadCertificate(path)

@@ -12,8 +12,9 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// SaveContext adds a context for a new cluster, or adds the servers to the contexts of an existing
-// one. It returns the name of the context, or "" if the existing cluster has none.
+// SaveContext records the cluster in the user's contexts, and returns the name of its context. For a new
+// cluster, it adds a context. For an existing cluster, it adds the new servers to that cluster's contexts,
+// and returns "" if the cluster has no context.
 func (p *Plan) SaveContext(contexts *cli.ContextFile) (name string, err error) {
 	certs, err := filepath.Abs(CertsDir)
 	if err != nil {
@@ -42,8 +43,9 @@ func (p *Plan) addContext(contexts *cli.ContextFile, certs string) (name string)
 	return c.Name
 }
 
-// freeContextName returns the domain of the first server, or its name if it has none. It appends a
-// number if another context has that name.
+// freeContextName returns an unused name for the context of a new cluster. That is the domain of the first
+// server, such as "example" for s1.example, or the server's name if its host has no usable domain. If another
+// context has that name, freeContextName appends a number, as in "example-2".
 func freeContextName(contexts *cli.ContextFile, first Server) string {
 	_, base, _ := strings.Cut(first.Host, ".")
 	if net.ParseIP(first.Host) != nil || placement.MemberID(base).Validate() != nil {
@@ -57,8 +59,9 @@ func freeContextName(contexts *cli.ContextFile, first Server) string {
 	}
 }
 
-// extendContexts adds the new servers to each context that has this CA and one of the existing servers.
-// It returns the current one among them, or else the first.
+// extendContexts adds the new servers to each context of the cluster. A context belongs to the cluster if it
+// uses the CA in certs and lists one of the existing servers. extendContexts returns the name of the current
+// context if that belongs to the cluster, and otherwise that of the first context that does, or "".
 func (p *Plan) extendContexts(contexts *cli.ContextFile, certs string) (name string) {
 	existing := addresses(p.Existing, grpcPort)
 	for _, c := range contexts.Contexts {

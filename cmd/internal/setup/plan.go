@@ -1,8 +1,8 @@
 // Package setup writes the files of berth init into the working directory: a certificate authority
 // (CA) and an archive for each server.
 //
-// The server certificates in [CertsDir] are the only record of the cluster. If there are none, the
-// hosts form a new cluster. Otherwise they join it.
+// The server certificates in [CertsDir] are the only record of the cluster. If CertsDir has no server
+// certificate, the given hosts form a new cluster. Otherwise the hosts join the existing cluster.
 package setup
 
 import (
@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// CertsDir is the directory of the CA. It is the default of berth certs.
+	// CertsDir is the directory of the CA. berth certs uses the same directory by default.
 	CertsDir = "certs"
 	// adminName and backupName name the certificates of the operator and of the backup job.
 	adminName, backupName = "admin", "backup"
@@ -24,11 +24,11 @@ const (
 
 // Plan is what one run of berth init does.
 type Plan struct {
-	// Existing are the servers that already have a certificate. Added are those that get one.
+	// Existing are the servers that already have a certificate. Added are the servers that this run sets up.
 	Existing, Added []Server
 }
 
-// NewPlan checks the hosts and names their servers. It writes nothing.
+// NewPlan validates the hosts in arguments, and chooses a name for the server on each. It writes no file.
 func NewPlan(arguments []string) (*Plan, error) {
 	hosts, err := parseHosts(arguments)
 	if err != nil {
@@ -38,7 +38,9 @@ func NewPlan(arguments []string) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Skipping such a host would be a guess: the command may repeat a first run to correct another host.
+	// A host that already has a certificate is an error. The user may be repeating the first run to correct a
+	// mistyped host. If the known hosts were skipped, the corrected host would join a cluster that still
+	// expects the mistyped one.
 	if i := slices.IndexFunc(hosts, func(host string) bool { return slices.Contains(known, host) }); i >= 0 {
 		return nil, &cli.ExitError{
 			Status: cli.ExitUsage,
@@ -71,19 +73,21 @@ func (p *Plan) StartCommands() (commands []string) {
 			fmt.Sprintf("ssh %s sudo systemctl enable --now berth berth-backup.timer", s.Host))
 	}
 	if len(p.Existing) == 1 {
-		// With "expect: 1", that server would form a second cluster if it lost its disk.
+		// The cluster's only server has "expect: 1" in its settings. If that stayed and the server lost its
+		// disk, the server would form a second cluster by itself instead of joining the others.
 		commands = append(commands, fmt.Sprintf("ssh %s sudo sed -i /expect:/d %s", p.Existing[0].Host, settingsPath))
 	}
 	return commands
 }
 
-// CheckCommands returns the commands that wait until the added servers work. status is berth status
-// with the cluster's context.
+// CheckCommands returns the shell commands that wait until the added servers work. status is the command line
+// of berth status for the cluster's context.
 func (p *Plan) CheckCommands(status string) (commands []string) {
 	if p.IsNewCluster() {
 		return []string{status}
 	}
-	for _, address := range addresses(p.Added, grpcPort) { // the others are healthy without it
+	// The existing servers report a healthy cluster before a new server has joined, so ask each new server.
+	for _, address := range addresses(p.Added, grpcPort) {
 		commands = append(commands, status+" --server "+address)
 	}
 	return commands

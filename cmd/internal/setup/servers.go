@@ -32,17 +32,18 @@ func addresses(servers []Server, port string) (list []string) {
 	return list
 }
 
-// hostBytesMax is the limit of DNS.
+// hostBytesMax is the longest name that DNS allows.
 const hostBytesMax = 253
 
 var (
-	// hostName matches nothing that a shell, ssh or YAML would interpret.
+	// hostName matches a host name in lower case. Hosts appear in shell commands and in YAML, so it allows no
+	// character that a shell, ssh or YAML would interpret.
 	hostName = regexp.MustCompile(`^([a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?\.)*[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
 	// onlyDigits matches a mistyped IPv4 address.
 	onlyDigits = regexp.MustCompile(`^[0-9.]+$`)
 )
 
-// parseHosts returns the hosts in their canonical spelling. It rejects a repeated one.
+// parseHosts returns the hosts in their canonical spelling. It returns an error if a host is repeated.
 func parseHosts(arguments []string) (hosts []string, err error) {
 	for _, argument := range arguments {
 		host, err := parseHost(argument)
@@ -71,8 +72,8 @@ func parseHost(text string) (string, error) {
 	return host, nil
 }
 
-// findServers returns the servers whose certificates are in [CertsDir] and not revoked, and all
-// hosts in those certificates.
+// findServers returns the servers that have a certificate in [CertsDir] which is not revoked. A certificate
+// can name several hosts. Each Server has the first of them, and hosts has them all.
 func findServers() (servers []Server, hosts []string, err error) {
 	entries, err := os.ReadDir(CertsDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -97,8 +98,9 @@ func findServers() (servers []Server, hosts []string, err error) {
 	return servers, hosts, nil
 }
 
-// nameServers names each server after the first label of its host, or after the whole host if that
-// label is ambiguous, as in berth.eu and berth.us.
+// nameServers names each server after the first label of its host, such as s1 for s1.example. It uses the
+// whole host instead if another certificate has that name, or if two hosts share the label, as berth.eu and
+// berth.us do.
 func nameServers(hosts []string) (servers []Server, err error) {
 	labels := map[string]int{}
 	for _, host := range hosts {
@@ -130,7 +132,8 @@ func shortName(host string) string {
 	return label
 }
 
-// fullName returns host as a server's name, which has no colon and begins with a letter or digit.
+// fullName returns the whole host as a server's name. A name has no colon and begins with a letter or a
+// digit, so an IPv6 address such as ::1 becomes ip---1.
 func fullName(host string) string {
 	if strings.Contains(host, ":") {
 		return "ip-" + strings.ReplaceAll(host, ":", "-")
@@ -138,7 +141,8 @@ func fullName(host string) string {
 	return host
 }
 
-// isTaken reports whether a certificate has, had or will get the name.
+// isTaken reports whether name is reserved for the CA, the operator or the backup job, or whether the CA has
+// ever issued a certificate with that name.
 func isTaken(name string) bool {
 	return name == "ca" || name == adminName || name == backupName || mtls.FindPrevious(CertsDir, name).Found
 }

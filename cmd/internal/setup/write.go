@@ -18,8 +18,8 @@ type file struct {
 	content []byte
 }
 
-// Write creates the plan's files, and then calls finish. If anything fails, it removes what it has
-// created. It replaces no file.
+// Write creates the plan's files, and then calls finish. If a file cannot be created or finish fails, Write
+// removes the files and directories that it has created. It never replaces an existing file.
 func (p *Plan) Write(finish func() error) error {
 	files, err := p.prepare()
 	if err != nil {
@@ -35,9 +35,11 @@ func (p *Plan) Write(finish func() error) error {
 	return nil
 }
 
-// prepare returns all files of the plan, and leaves none on disk.
+// prepare returns the paths and contents of all files of the plan. It works in a temporary directory, which
+// it removes before it returns.
 func (p *Plan) prepare() (files []file, err error) {
-	// In the working directory, so that keys reach no other disk. Only its owner can enter it.
+	// The temporary directory is inside the working directory, so that no private key reaches another disk.
+	// MkdirTemp lets only the owner enter it.
 	staging, err := os.MkdirTemp(".", ".berth-init-*")
 	if err != nil {
 		return nil, fmt.Errorf("cannot write to the working directory: %w", err)
@@ -54,12 +56,13 @@ func (p *Plan) prepare() (files []file, err error) {
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, file{s.Archive(), 0o600, content}) // it holds keys
+		files = append(files, file{s.Archive(), 0o600, content}) // the archive contains private keys
 	}
 	return files, nil
 }
 
-// readStaged returns the regular files below staging, with their paths in [CertsDir].
+// readStaged returns the regular files below staging, each with the path that it will have in [CertsDir]. It
+// skips the symbolic links, which point to files that CertsDir already has.
 func readStaged(staging string) (files []file, err error) {
 	staged := os.DirFS(staging)
 	err = fs.WalkDir(staged, ".", func(path string, entry fs.DirEntry, err error) error {
@@ -77,7 +80,8 @@ func readStaged(staging string) (files []file, err error) {
 	return files, err
 }
 
-// createdPaths lists new directories and files, in the order of their creation.
+// createdPaths lists the directories and files that [Plan.Write] has created, oldest first. Removing them in
+// reverse order empties each directory before the directory is removed.
 type createdPaths []string
 
 func (c *createdPaths) addFiles(files []file) error {
