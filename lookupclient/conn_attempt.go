@@ -21,7 +21,8 @@ import (
 
 // attempt makes one attempt of a call.
 func (c *Conn) attempt(ctx context.Context, rpc *call) (metadata.MD, error) {
-	c.cluster.Prober.ProbeUnhealthy() // calls drive these probes, so that they need no timer
+	// Each call triggers the probes of unhealthy servers that are due, so that an idle client needs no timer.
+	c.cluster.Prober.ProbeUnhealthy()
 	if batch, ok := rpc.args.(*apiv1.BatchPlaceRequest); ok {
 		n := int64(min(len(batch.GetIdentities()), BatchMax))
 		if err := c.enterBatchWindow(ctx, n); err != nil {
@@ -50,10 +51,11 @@ func (c *Conn) invokeOnce(ctx context.Context, rpc *call, route *balancer.Route)
 	defer cancel()
 	begin := time.Now().Add(-rpc.first.elapsed())
 
-	// A server that has vanished sends no error. So the call is canceled if it is slow, and its server
-	// fails a probe while another passes one, or its server is no longer the leader.
+	// A server that has vanished sends no error, so the call would wait until its deadline. To retry it
+	// sooner, a slow call is canceled in two cases: its server fails a probe while another server passes one,
+	// or its server is no longer the leader.
 	var failOver context.CancelFunc
-	if !rpc.last && canFailOver(rpc.method, rpc.args) { // the last attempt has nothing to gain from that
+	if !rpc.last && canFailOver(rpc.method, rpc.args) { // no retry would follow the last attempt
 		failOver = cancel
 	}
 	watched := c.cluster.Prober.WatchStarted(ctx, route, failOver, rpc.first.elapsed())

@@ -14,9 +14,11 @@ import (
 	"github.com/berth/berth/lookupclient/internal/pipeline"
 )
 
-// The first attempt of a lookup, placement, removal or lock operation goes on a pipeline if one is open.
-// If it succeeds quickly, or finds no placement, that is all. Otherwise the retry loop adopts it as its
-// first attempt, with hedging and health probes. Retries and hedges are unary calls.
+// A pipeline is a long-lived stream to one server, which carries many calls at a lower cost than unary calls.
+// The first attempt of a lookup, placement, removal or lock operation goes on a pipeline if one is open. If
+// that attempt succeeds quickly, or finds no placement, the call ends without entering the retry loop.
+// Otherwise the retry loop adopts it as its first attempt, and adds hedging and health probes. Retries and
+// hedges are unary calls.
 
 // quickWait is how long a pipelined call is awaited before the retry loop adopts it.
 const quickWait = 100 * time.Millisecond
@@ -87,9 +89,10 @@ func (c *Conn) awaitPipelined(rpc *call, deadline time.Time) (ended bool, err er
 	return false, nil
 }
 
-// extendInStreak gives a slow placement more time on its pipeline, and reports whether it has. As long
-// as a streak grows, the retry loop would neither hedge the call nor leave the leader. Its timers and
-// contexts would only add work to a process that is already behind.
+// extendInStreak gives a slow placement more time on its pipeline, and reports whether it has done so. While
+// the leader keeps placing the client's other new identities (see [placeStreak]), the leader is only busy.
+// The retry loop would then neither hedge the call nor try another server, and its timers and contexts would
+// only add work to a process that is already behind.
 func (c *Conn) extendInStreak(rpc *call, deadline time.Time) bool {
 	first := rpc.first
 	if !looksUpFirst(rpc.args) || first.call.Server() != c.cluster.Servers.Leader() {

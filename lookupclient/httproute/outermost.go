@@ -14,21 +14,23 @@ import (
 	"github.com/berth/berth/lookupclient/internal/route"
 )
 
-// Outermost returns app as the handler for a server that has middleware around [Router.Handler]. A Service
-// calls it by itself.
+// Outermost wraps app, the whole handler of a server that has middleware around [Router.Handler]. Package
+// service calls Outermost by itself.
 //
-// Such middleware runs on the forwarder and on the owner. With Outermost, the owner's middleware sees the
-// user's RemoteAddr, and the client gets the response as that middleware has left it. The forwarder's
-// middleware gets a copy for its logs, and what it makes of the copy is discarded. Headers that it has set
-// before the hop stay, unless the owner sends the same name. Vary has the fields of both.
+// A request for an identity of another member passes such middleware twice: on the forwarder, which received
+// the request, and on the owner. With Outermost, the owner's middleware sees the user's RemoteAddr, and the
+// client gets the response as the owner's middleware has produced it. The forwarder's middleware gets a copy
+// of the response for its logs, and its changes to that copy are discarded. Headers that the forwarder's
+// middleware has set before the request was forwarded stay, unless the owner sends a header of the same name.
+// Vary lists the fields of both.
 //
-// A separate port for members must have the same middleware, or none. With none, the response passes
-// the forwarder's.
+// If the members have a separate port for each other, that port must have the same middleware, or none. If it
+// has none, the response passes through the forwarder's middleware instead.
 //
-// The middleware must pass on the request's context, or one that is derived from it.
+// The middleware must pass on the request's context, or a context that is derived from it.
 func Outermost(app http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if boundaryOf(req) != nil { // another call is further out
+		if boundaryOf(req) != nil { // an outer call of Outermost has wrapped the request already
 			app.ServeHTTP(w, req)
 			return
 		}
@@ -39,17 +41,22 @@ func Outermost(app http.Handler) http.Handler {
 		inner := req.WithContext(context.WithValue(ctx, boundaryKey{}, b))
 		inner.RemoteAddr = b.remoteAddr
 		defer func() {
-			req.MultipartForm, req.Pattern = inner.MultipartForm, inner.Pattern // outer code removes the files, and may log the pattern
+			// Code outside Outermost has only the original request. It removes the uploaded files, and may
+			// log the pattern.
+			req.MultipartForm, req.Pattern = inner.MultipartForm, inner.Pattern
 			b.close()
 		}()
 		app.ServeHTTP(b.withCapabilities(), inner)
 		if r := b.close(); r != nil && !r.isComplete {
-			panic(http.ErrAbortHandler) // middleware has recovered from the proxy's own
+			// The relayed response was cut off. Middleware has recovered from the proxy's panic, so panic
+			// again, or the client would take the partial response for a complete one.
+			panic(http.ErrAbortHandler)
 		}
 	})
 }
 
-// userAddress returns the address at which req has arrived first, if a member vouches for that.
+// userAddress returns the address of the user who sent req. For a forwarded request, that is the address in
+// the routing header, provided that a member has signed the header. Otherwise it is req.RemoteAddr.
 func userAddress(req *http.Request, routingHeader []string) string {
 	if to, isSigned := route.Verify(routingHeader); isSigned {
 		return to.RemoteAddr(req.RemoteAddr)
@@ -59,32 +66,35 @@ func userAddress(req *http.Request, routingHeader []string) string {
 
 type boundaryKey struct{}
 
-// boundaryOf returns nil unless req has passed through [Outermost].
+// boundaryOf returns the boundary of req, or nil if req has not passed through [Outermost].
 func boundaryOf(req *http.Request) *boundary {
 	b, _ := req.Context().Value(boundaryKey{}).(*boundary)
 	return b
 }
 
-// boundary is the writer that the middleware gets. The server's writer belongs to the first response that
-// begins: the middleware's own, or an owner's in a [relay].
+// boundary is the writer that [Outermost] gives to the middleware. Two responses can compete for the server's
+// writer behind it: the middleware's own, and an owner's response that a [relay] takes around the middleware.
+// The response that begins first gets the server's writer. If that is the relay, the boundary discards
+// whatever the middleware writes.
 type boundary struct {
 	server http.ResponseWriter
-	header http.Header // the middleware's
+	header http.Header // the headers that the middleware sees and sets
 
-	// The request as it has arrived.
+	// These describe the request as it arrived, before any middleware could change it.
 	client         context.Context
 	uri            string
 	remoteAddr     string
 	acceptEncoding []string
 
-	mu       sync.Mutex // behind http.TimeoutHandler, a forwarder has its own goroutine
-	hasBegun bool       // the middleware's response
+	mu       sync.Mutex // needed because http.TimeoutHandler runs the forwarder on another goroutine
+	hasBegun bool       // the middleware has begun its own response
 	isClosed bool
-	relay    *relay // or nil
+	relay    *relay // nil unless an owner's response has taken the server's writer
 }
 
-// canRelay reports whether the owner's response to req can be the client's whole response. A route that
-// combines several requests passes its context to them, and needs their responses itself. b may be nil.
+// canRelay reports whether the owner's response to req may go directly to the client, as the whole response.
+// That requires req to be the client's own request. A route that builds its response from several requests of
+// its own passes the same context to those, but must receive their responses itself. b may be nil.
 func (b *boundary) canRelay(req *http.Request) bool {
 	if b == nil || req.RequestURI == "" || req.RequestURI != b.uri {
 		return false
@@ -100,7 +110,9 @@ func (b *boundary) isRelaying() bool {
 	return b.relay != nil
 }
 
-// claim reports whether the middleware may use the server's writer, which then has the middleware's headers.
+// claim reports whether the middleware may use the server's writer, which it may unless a relay has taken it.
+// If so, claim copies the middleware's headers to that writer. beginsResponse is false for a use that does
+// not commit the response, such as a status 1xx.
 func (b *boundary) claim(beginsResponse bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -114,7 +126,9 @@ func (b *boundary) claim(beginsResponse bool) bool {
 	return true
 }
 
-// close completes the middleware's response, or else waits for the relay and returns it. It may be called twice.
+// close ends the request. If there is a relay, close waits for the relay and returns it. Otherwise it copies
+// the middleware's remaining headers or trailers to the server's writer, and returns nil. It may be called
+// twice.
 func (b *boundary) close() *relay {
 	b.mu.Lock()
 	r, wasClosed := b.relay, b.isClosed
@@ -122,7 +136,7 @@ func (b *boundary) close() *relay {
 	b.mu.Unlock()
 	switch {
 	case r != nil:
-		<-r.done // http.TimeoutHandler may have returned before it
+		<-r.done // http.TimeoutHandler can return while the relay is still writing
 	case wasClosed:
 	case b.hasBegun:
 		copyTrailers(b.server.Header(), b.header)
@@ -137,7 +151,7 @@ func replaceHeader(header, with http.Header) {
 	maps.Copy(header, with)
 }
 
-// copyTrailers copies the headers that a server reads after the body.
+// copyTrailers copies the trailers, which the server reads from the header map after the body.
 func copyTrailers(to, from http.Header) {
 	for _, declared := range from["Trailer"] {
 		for name := range strings.SplitSeq(declared, ",") {
@@ -152,7 +166,8 @@ func copyTrailers(to, from http.Header) {
 	}
 }
 
-// Header waits while a forwarder reads the headers: see [boundary.beginRelay].
+// Header returns the middleware's headers. It takes the mutex so that it waits while [boundary.beginRelay]
+// reads those headers on another goroutine.
 func (b *boundary) Header() http.Header {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -176,7 +191,7 @@ func (b *boundary) Write(p []byte) (int, error) {
 	return b.server.Write(p)
 }
 
-// ReadFrom keeps sendfile available.
+// ReadFrom implements [io.ReaderFrom], so that the server can still use sendfile.
 func (b *boundary) ReadFrom(r io.Reader) (int64, error) {
 	if !b.claim(true) {
 		return io.Copy(io.Discard, r)
@@ -194,14 +209,15 @@ func (b *boundary) FlushError() error {
 	return httpproxy.Flush(b.server)
 }
 
-// CloseNotify is for web frameworks that require it.
+// CloseNotify implements the deprecated http.CloseNotifier, which some web frameworks require of a writer.
 func (b *boundary) CloseNotify() <-chan bool {
 	closed := make(chan bool, 1)
 	context.AfterFunc(b.client, func() { closed <- true })
 	return closed
 }
 
-// withCapabilities adds the method that only the server's version of HTTP has. Libraries test for it.
+// withCapabilities returns b with the optional method that the server's writer has: Hijack for HTTP/1, or
+// Push for HTTP/2. Libraries test for these methods with type assertions, so b must not have both.
 func (b *boundary) withCapabilities() http.ResponseWriter {
 	switch c := capabilitiesOf(b.server); {
 	case c&canHijack != 0:
@@ -228,7 +244,8 @@ func (b http2Boundary) Push(target string, options *http.PushOptions) error {
 	return b.server.(http.Pusher).Push(target, options)
 }
 
-// outerWriter marks the types of a boundary, which changes no response.
+// outerWriter returns the server's writer. The method also identifies the boundary and its two wrappers,
+// which are not middleware, because they change no response.
 func (b *boundary) outerWriter() http.ResponseWriter { return b.server }
 
 // isBare reports whether no middleware is between w and [Outermost], or the server.

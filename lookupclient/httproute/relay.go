@@ -7,24 +7,30 @@ import (
 	"github.com/berth/berth/internal/httpproxy"
 )
 
-// relay is the writer that takes an owner's response around the forwarder's middleware.
+// relay is the writer through which a forwarder sends an owner's response directly to the server's writer.
+// The response has passed the owner's middleware already, so it bypasses the forwarder's middleware, which
+// gets only a copy.
 type relay struct {
 	server     http.ResponseWriter
 	copied     responseCopy
-	isComplete bool          // the response was not cut
+	isComplete bool          // the whole response has been written
 	done       chan struct{} // closed when the server's writer is no longer used
 }
 
-// beginRelay takes the server's writer. It returns nil if that is too late. inner and req are what the
-// middleware has given the router. The caller must call [relay.end].
+// beginRelay takes the server's writer for an owner's response. inner and req are the writer and the request
+// that the middleware has passed to the router. beginRelay returns nil if it is too late, because another
+// response has begun or the request has ended. Otherwise the caller must call [relay.end].
 func (b *boundary) beginRelay(inner http.ResponseWriter, req *http.Request) *relay {
 	innerHeader := inner.Header()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// Once its context has ended, middleware with a timeout may be changing the headers on another goroutine.
+	// If the request's context is done, middleware with a timeout may be writing its own response on another
+	// goroutine. Reading its headers would then be a data race.
 	if b.hasBegun || b.isClosed || b.relay != nil || req.Context().Err() != nil {
 		return nil
 	}
+	// Keep the headers that the middleware has set so far, except for those that describe the body of its
+	// copy.
 	header := b.server.Header()
 	for _, early := range [...]http.Header{b.header, innerHeader} {
 		for name, values := range early {
@@ -38,9 +44,10 @@ func (b *boundary) beginRelay(inner http.ResponseWriter, req *http.Request) *rel
 	return b.relay
 }
 
-// hopContext returns the context for a request to the owner. The deadline of ctx no longer applies once the
-// response has begun. It belongs to middleware such as http.TimeoutHandler, which has let that response pass
-// on the owner, and does not limit how slowly a client reads.
+// hopContext returns the context for the request to the owner. It is canceled if the client disconnects. It
+// is also canceled with ctx, but only until the relay has begun. The deadline of ctx comes from middleware
+// such as http.TimeoutHandler. The same middleware on the owner has already let the response pass, and is not
+// meant to limit how slowly a client reads.
 func (b *boundary) hopContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	hop, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	ignoreMiddleware := context.AfterFunc(ctx, func() {
@@ -61,7 +68,7 @@ func (r *relay) Unwrap() http.ResponseWriter { return r.server }
 func (r *relay) FlushError() error           { return httpproxy.Flush(r.server) }
 
 func (r *relay) WriteHeader(status int) {
-	header := r.server.Header().Clone() // first, because a wrapper around Outermost may change it
+	header := r.server.Header().Clone() // before a wrapper around Outermost can change the headers
 	r.server.WriteHeader(status)
 	r.copied.begin(status, header)
 }
@@ -72,7 +79,7 @@ func (r *relay) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// complete records that the whole response has passed. r may be nil.
+// complete records that the whole response has been written, and completes the copy. r may be nil.
 func (r *relay) complete() {
 	if r != nil {
 		r.isComplete = true
@@ -80,7 +87,7 @@ func (r *relay) complete() {
 	}
 }
 
-// end lets [Outermost] return. r may be nil.
+// end releases the server's writer, which lets [Outermost] return. r may be nil.
 func (r *relay) end() {
 	if r != nil {
 		r.copied.memory.release()

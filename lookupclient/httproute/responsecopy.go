@@ -9,11 +9,13 @@ import (
 	"slices"
 )
 
-// responseCopy shows a relayed response to the forwarder's middleware, for its logs. The client gets
-// nothing of it, unless a cache among the middleware stores it for a later request.
+// responseCopy writes a copy of a relayed response to the forwarder's middleware, so that the middleware can
+// log its status and size. The copy never reaches the client, unless the middleware includes a cache, which
+// may store the copy for a later request.
 //
-// That cache must not get the owner's gzip: it would serve it compressed twice, or to clients that cannot
-// read it. So the copy of such a page is decoded. It is held until then, because the decoder reads.
+// Such a cache must not get a body that the owner has compressed with gzip. The cache would serve that body
+// compressed twice, or to clients that cannot decode it. So responseCopy decodes such a body. The decoder
+// reads its input instead of accepting writes, so responseCopy holds the body in memory until it is complete.
 type responseCopy struct {
 	w   http.ResponseWriter
 	req *http.Request
@@ -35,6 +37,7 @@ func (c *responseCopy) begin(status int, header http.Header) {
 }
 
 func (c *responseCopy) writeHeader() {
+	// The body is passed on still encoded, so tell a cache not to store it.
 	if len(c.header["Content-Encoding"]) > 0 {
 		c.header.Set("Cache-Control", "no-store")
 	}
@@ -48,10 +51,10 @@ func (c *responseCopy) write(p []byte) {
 		return
 	}
 	c.stopHolding()
-	_, _ = c.w.Write(p) // the client does not depend on it
+	_, _ = c.w.Write(p) // a failure affects only the copy
 }
 
-// stopHolding passes on what is held as it is.
+// stopHolding gives up on decoding, and writes the header and the held part of the body unchanged.
 func (c *responseCopy) stopHolding() {
 	if !c.isHolding {
 		return
@@ -62,7 +65,7 @@ func (c *responseCopy) stopHolding() {
 	c.memory.release()
 }
 
-// complete ends the copy. final has the response's trailers.
+// complete writes what remains of the copy. final is the header map that contains the response's trailers.
 func (c *responseCopy) complete(final http.Header) {
 	if c.isHolding {
 		c.writeDecoded()

@@ -5,13 +5,16 @@ import (
 	"reflect"
 )
 
-// copies maps pointers, maps and slices to their copies, which must have the same type and length.
-// The zero value is empty.
+// copies records the copy of each pointer, map and slice that a deep copy has visited, so that shared
+// references stay shared and cycles end. A copy must have the same type and length as its original. The zero
+// value is empty.
 type copies struct {
-	// first has the first reference to each address. That is nearly all, and an address is the quickest key.
+	// first has the copy of the first reference to each address. Nearly every address has only one reference,
+	// and an address alone is the fastest map key.
 	first map[uintptr]reflect.Value
 	room  int // the size for which first was made
-	// others has the rest, such as a pointer to the first field of a struct, or the start of a slice.
+	// others has the references that share an address with one in first, but differ in type or length.
+	// Examples are a pointer to the first field of a struct, and a shorter slice of the same array.
 	others map[reference]reflect.Value
 }
 
@@ -56,7 +59,8 @@ func (c *copies) add(original, copied reflect.Value) {
 	c.others[referenceTo(original)] = copied
 }
 
-// expect makes room for n more references, if that spares the map several steps of growth.
+// expect prepares for n more references. It replaces first with a larger map only if the map would otherwise
+// have to grow several times.
 func (c *copies) expect(n int) {
 	const fewMax = 8 // a new map holds these without growing
 	if n <= max(fewMax, 4*len(c.first), c.room) {

@@ -8,15 +8,16 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// Receiver records which lists it has applied, so that the servers need not repeat them. The zero
-// value has applied none.
+// Receiver applies revocation lists, and records their digest. The client sends that digest with its
+// requests, so that the servers send the lists again only after a change. The zero value has applied no
+// lists.
 type Receiver struct {
 	mu     sync.Mutex
 	digest string
 }
 
-// Digest returns the value for the field revocations_digest of a request. Without TLS it is nil, which
-// requests no lists.
+// Digest returns the value for the field revocations_digest of a request. If keys is nil, the client has no
+// TLS and needs no lists. Digest then returns nil, which tells the server to send none.
 func (r *Receiver) Digest(keys *mtls.Keys) *string {
 	if keys == nil {
 		return nil
@@ -26,7 +27,7 @@ func (r *Receiver) Digest(keys *mtls.Keys) *string {
 	return new(r.digest)
 }
 
-// Adopt applies the lists of a response to keys. m is nil if they are unchanged.
+// Adopt applies the lists in a response to keys. m is nil if the lists have not changed.
 func (r *Receiver) Adopt(keys *mtls.Keys, m *apiv1.Revocations, warn func(message string, args ...any)) {
 	if m == nil {
 		return

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// This file lists the methods that encoding/json calls. They include those of encoding/json/v2.
+// This file tests a type for the methods with which it can replace its JSON encoding. encoding/json also
+// calls the methods that encoding/json/v2 defines, so those count too.
 
 // MarshalsJSON reports whether t has a method that writes its JSON.
 func MarshalsJSON(t reflect.Type) bool {

@@ -9,10 +9,12 @@ import (
 	"unicode/utf8"
 )
 
-// CheckStrings fails if text, the JSON of v, has U+FFFD in place of bytes that are not UTF-8.
+// CheckStrings returns an error if encoding v has altered a string. text is the JSON of v. encoding/json
+// silently replaces bytes that are not valid UTF-8 with U+FFFD.
 //
-// It encodes strictly only if text has that character. That would also reject raw JSON with half of a
-// surrogate pair, which is stored as it is.
+// That character can also be genuine, so CheckStrings encodes v again, strictly, to tell the two cases apart.
+// It does so only if text contains U+FFFD, because the strict encoder also rejects raw JSON with half of a
+// surrogate pair, which is stored unchanged.
 func CheckStrings(v any, text []byte) error {
 	if !bytes.Contains(text, []byte(string(utf8.RuneError))) {
 		return nil

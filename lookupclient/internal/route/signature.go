@@ -9,15 +9,16 @@ import (
 	"sync"
 )
 
-// This file proves that a member of the request's kind has sent a routing header. On a port that also
-// serves users, only such a header may name the user's address, or pass an [Admission].
+// This file signs and verifies routing headers. On a port that also serves users, any user could send such a
+// header. A signature shows that the sender is a member that hosts the request's kind. Only a signed header
+// may supply the user's address, or exempt a request from the limit of an [Admission].
 
 const (
 	signatureParameter = ";sig="
 	signatureBytes     = 16
 )
 
-// Key signs the headers for one kind.
+// Key signs the routing headers of the requests for one kind.
 type Key struct{ macs sync.Pool }
 
 func newKey(secret []byte) *Key {
@@ -32,12 +33,12 @@ func (k *Key) appendSignature(b, text []byte) []byte {
 	return base64.RawURLEncoding.AppendEncode(b, mac.Sum(nil)[:signatureBytes])
 }
 
-// Keyring has the keys that the leader has given the members of one client. They outlast those members,
-// because the process still forwards requests after it has left. It is safe for concurrent use.
+// Keyring holds the keys that the leader has sent to the members of one client. The keys stay after those
+// members have left, because a stopping process still forwards requests. It is safe for concurrent use.
 type Keyring struct{ byKind sync.Map }
 
-// keyrings has each *Keyring of the process that has keys, because the outermost handler of a server
-// knows no client.
+// keyrings is the set of every *Keyring in the process that has keys. It is global because [Verify] runs in
+// the outermost handler of a server, which has no reference to a client.
 var keyrings sync.Map
 
 // Add adds or replaces the keys of some kinds.
@@ -48,17 +49,19 @@ func (r *Keyring) Add(secrets map[string][]byte) {
 	}
 }
 
-// Close makes [Verify] ignore the keys.
+// Close makes [Verify] ignore the keys of r.
 func (r *Keyring) Close() { keyrings.Delete(r) }
 
-// Key returns nil if no member of the client has hosted the kind, or if the leader is too old to send keys.
+// Key returns the key of a kind, or nil if the leader has sent none, as when no member of the client has
+// hosted the kind.
 func (r *Keyring) Key(kind string) *Key {
 	value, _ := r.byKind.Load(kind)
 	key, _ := value.(*Key)
 	return key
 }
 
-// Verify reports whether a routing header is signed with a key of this process, and returns the signed part.
+// Verify reports whether a routing header is signed with a key that this process has. values are the header's
+// values. If so, Verify returns the route in the signed part of the header.
 func Verify(values []string) (_ Route, isSigned bool) {
 	if len(values) != 1 {
 		return Route{}, false

@@ -8,20 +8,21 @@ import (
 	"time"
 )
 
-// This file queues the statements of a *sql.DB that has a limit. For a statement in its own queue,
-// database/sql dials without a deadline, and one dial at a time. A dial to a dead address would then stop
-// the pool for minutes.
+// This file queues the statements of a *sql.DB that has a limit on open connections, so that they never wait
+// in the queue of database/sql. For a statement in that queue, database/sql dials without a deadline, and
+// makes only one such dial at a time. One dial to a dead address would then block the pool for minutes.
 
-// dialTimeout limits each dial of such a pool. It exceeds the default WriteTimeout, so that a driver with
-// that connect timeout still reaches its second host.
+// dialTimeout limits each dial of a pool that has a limit. It exceeds the default WriteTimeout. So if a
+// driver's connect timeout is as long as WriteTimeout, the driver still has time to try its second host.
 const dialTimeout = 15 * time.Second
 
-// lottery gives each free place to a random waiter, as database/sql does. In the order of arrival, each
-// statement in a stall would get its turn just before its deadline, and cost a connection.
+// lottery is a semaphore that gives each free place to a random waiter, as database/sql does. First come,
+// first served would be worse while the database stalls: each statement would get its connection just before
+// its deadline, time out, and so cause that connection to be closed.
 type lottery struct {
 	mu      sync.Mutex
 	free    int
-	waiters []chan struct{} // closed for the winner
+	waiters []chan struct{} // closing a channel gives its waiter a place
 }
 
 func (l *lottery) acquire(ctx context.Context) error {
@@ -39,14 +40,14 @@ func (l *lottery) acquire(ctx context.Context) error {
 	case <-won:
 		return nil
 	case <-ctx.Done():
-		if !l.withdraw(won) { // it has won meanwhile
+		if !l.withdraw(won) { // the waiter has got a place meanwhile, and must pass it on
 			l.release()
 		}
 		return ctx.Err()
 	}
 }
 
-// withdraw reports whether a waiter was still waiting.
+// withdraw removes a waiter. It returns false if the waiter has already got a place.
 func (l *lottery) withdraw(waiter chan struct{}) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -75,8 +76,9 @@ func (l *lottery) remove(i int) {
 	l.waiters = l.waiters[:last]
 }
 
-// connectContext returns the context in which a statement takes its connection. If a limited pool must
-// dial for that, the dial may outlast the statement, and serve a later one.
+// connectContext returns the context with which a statement takes its connection. If the pool has a limit and
+// no idle connection, it must dial. That dial gets its own timeout instead of the statement's, so that a slow
+// dial can still finish, and provide the connection for a later statement.
 func (db *DB) connectContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	isLimited := db.pool != nil && db.pool.limited != nil
 	if !isLimited || db.std.Stats().Idle > 0 {

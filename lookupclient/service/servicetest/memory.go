@@ -17,11 +17,12 @@ import (
 // dialTimeout is that of [httproute.NewTransport].
 const dialTimeout = 2 * time.Second
 
-// StartInMemory is like [Start], on the cluster's network instead of loopback. So it works in a bubble of
-// testing/synctest, where jobs, messages and alarms run under a fake clock. Open the database inside
-// the bubble, with SQLite, and send requests through [Process.Client].
+// StartInMemory is like [Start], but the service uses the cluster's in-memory network instead of loopback. So
+// it works in a bubble of testing/synctest, where jobs, messages and alarms run under a fake clock. Open a
+// SQLite database inside the bubble, and send requests through [Process.Client].
 //
-// The service must have no Trust and no TLSConfig. The cluster's faults for its host also cut its requests.
+// The service must have no Trust and no TLSConfig. A fault that the cluster injects for the service's host
+// also affects the HTTP requests to and from that host.
 func StartInMemory(t testing.TB, cluster *lookuptest.Cluster, name string, s *service.Service) *Process {
 	t.Helper()
 	if s.Trust != nil || (s.Server != nil && s.Server.TLSConfig != nil) {
@@ -53,6 +54,6 @@ func newTransport(t testing.TB, cluster *lookuptest.Cluster, host string) *http.
 		defer cancel()
 		return dial(ctx, address)
 	}
-	t.Cleanup(transport.CloseIdleConnections) // a bubble waits for their goroutines
+	t.Cleanup(transport.CloseIdleConnections) // a bubble does not end while their goroutines run
 	return transport
 }
