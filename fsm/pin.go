@@ -5,11 +5,12 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// placePinned applies a Place that has On: a member places an identity on itself.
+// placePinned applies a Place command that has On, with which a member places an identity on itself.
 //
-// The identity's state already exists on that member, and no other could serve it. So nothing applies
-// that only chooses between members: the strategy, cordons, capacities, health and the kind's minimum
-// of members. What forbids the placement still does: blocks, drains, required labels and another owner.
+// A member does that if it already holds the identity's state, so no other member could serve the identity.
+// The rules that only choose between members therefore do not apply: the strategy, cordons, capacities,
+// health, and the kind's minimum of members. The rules that forbid a placement still apply: a block, a drain,
+// a missing required label, and an existing owner.
 func (m *Machine) placePinned(c *Place) Result {
 	v := m.edit.View()
 	if v.Cluster.FeatureLevel < PinLevel {
@@ -19,7 +20,8 @@ func (m *Machine) placePinned(c *Place) Result {
 	if member == nil {
 		return Result{Verdict: placement.MemberGone}
 	}
-	// Otherwise any client could fill a member beyond its capacity, or keep it from leaving.
+	// Only the member's own caller may pin. A pin ignores capacities and cordons, so any other client could
+	// use it to overfill the member, or to keep the member from leaving.
 	if !placement.MayUse(m.caller.name, member.Caller) {
 		return Result{Verdict: placement.Denied}
 	}

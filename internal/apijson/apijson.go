@@ -1,8 +1,9 @@
 // Package apijson encodes the API's messages as JSON on one line, for the HTTP API and the command line.
 //
-// The result is that of protojson without its whitespace, which it varies on purpose from build to
-// build. Encoding with protojson and removing the whitespace costs several times as much, and was most
-// of the cost of a watch or a listing. A test compares the two on every message of the API.
+// The output equals that of protojson without whitespace. protojson varies its whitespace on purpose from
+// build to build, so its output would have to be compacted. That costs several times as much as this encoder,
+// and would be most of the cost of a watch or a listing. A test compares the two encoders on every message of
+// the API.
 package apijson
 
 import (
@@ -38,7 +39,7 @@ func (o Options) Append(b []byte, m proto.Message) ([]byte, error) {
 type encoder struct {
 	Options
 	out []byte
-	err error // if it is set, out is not valid
+	err error // if err is set, out is not valid JSON
 }
 
 func (e *encoder) add(text string) { e.out = append(e.out, text...) }
@@ -71,7 +72,8 @@ func (e *encoder) message(m protoreflect.Message) {
 	e.add("}")
 }
 
-// wellKnown leaves a type with a form of its own, such as a duration, to protojson.
+// wellKnown adds one of protobuf's well-known types, such as a duration. Each has its own JSON form, so
+// protojson encodes it.
 func (e *encoder) wellKnown(m proto.Message) {
 	text, err := protojson.Marshal(m)
 	out := bytes.NewBuffer(e.out)
@@ -98,7 +100,7 @@ func (e *encoder) timestamp(t *timestamppb.Timestamp) {
 func (e *encoder) field(field protoreflect.FieldDescriptor, v protoreflect.Value) {
 	e.separate()
 	e.add(`"`)
-	e.add(field.JSONName()) // it has only letters and digits
+	e.add(field.JSONName()) // the name has only letters and digits, so it needs no escaping
 	e.add(`":`)
 	switch {
 	case field.IsList():
@@ -179,7 +181,8 @@ func (e *encoder) float(v protoreflect.Value) {
 	}
 }
 
-// enum adds the name of a value, or its number if it comes from a newer release.
+// enum adds the name of an enum value. A value from a newer release has no name here, so enum adds its
+// number.
 func (e *encoder) enum(enum protoreflect.EnumDescriptor, n protoreflect.EnumNumber) {
 	if known := enum.Values().ByNumber(n); known != nil {
 		e.text(string(known.Name()))

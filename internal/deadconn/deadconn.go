@@ -1,8 +1,9 @@
 // Package deadconn dials TCP connections that fail if the other host becomes unreachable.
 //
-// A partition closes no connection, and both processes may keep their leases. A timeout for the response
-// would notice it, but would also fail slow handlers. So this package asks only whether the other
-// kernel still acknowledges packets.
+// A network partition between two processes closes no connection. Both processes may also keep their leases,
+// so the cluster does not report it either. A timeout for the response would detect the partition, but would
+// also fail requests to slow handlers. So this package checks only whether the other host's kernel still
+// acknowledges packets.
 package deadconn
 
 import (
@@ -18,13 +19,13 @@ const SilenceMaxDefault = 20 * time.Second
 // triesMax is how many packets in a row may get no acknowledgment.
 const triesMax = 3
 
-// Dialer makes such connections.
+// Dialer dials connections that fail if the other host stops acknowledging packets.
 type Dialer struct {
-	// Timeout limits the dial. Zero leaves that to the context.
+	// Timeout limits the dial. If it is zero, only the context limits the dial.
 	Timeout time.Duration
 	// SilenceMax is how long the other host may acknowledge nothing. The connection fails at most a quarter
-	// of that time later. Only Linux notices this while data is unacknowledged: other systems then apply
-	// their own limit.
+	// of SilenceMax after that. While sent data is unacknowledged, SilenceMax applies only on Linux. Other
+	// systems then apply their own limit for retransmissions.
 	SilenceMax time.Duration
 }
 

@@ -9,7 +9,8 @@ import (
 	"sync/atomic"
 )
 
-// adoptedLists holds the revocation lists that came from other processes.
+// adoptedLists holds the adopted certificate revocation lists (CRLs): those that this process has received
+// from other processes, instead of reading them from its CRL file.
 type adoptedLists struct {
 	atomic.Pointer[[]crl]
 	mu sync.Mutex // held while the lists are replaced
@@ -25,10 +26,12 @@ func newAdoptedLists() *adoptedLists {
 // the process has used.
 var adoptedByCAFile sync.Map
 
-// ShareAdoptedCRLs makes k share its adopted lists with the process's other Keys that call this method
-// and have the same CA file. A program opens its client and its port separately, and the port thus
-// gets what the client receives. That needs no consent: a list counts only for the CA that has signed
-// it. Call it before k is used.
+// ShareAdoptedCRLs makes k share its adopted lists with the other Keys of the process that have the same CA
+// file and also call this method. Call it before k is used.
+//
+// A program opens separate Keys for its client and for its own port, but only the client receives lists from
+// the servers. Sharing lets the port reject revoked peers too. It is always safe, because a list applies only
+// to the certificates of the CA that has signed it.
 func (k *Keys) ShareAdoptedCRLs() {
 	if k == nil {
 		return
@@ -41,9 +44,9 @@ func (k *Keys) ShareAdoptedCRLs() {
 	k.adopted = shared.(*adoptedLists)
 }
 
-// AdoptCRLs applies the [Keys.CRLs] of other processes. Their source needs no trust, because a list
-// counts only for the CA that has signed it. The revocations of earlier calls stay in force, unless
-// their CA has signed a newer list, or is no longer trusted.
+// AdoptCRLs applies lists that another process has got from its [Keys.CRLs]. That process need not be
+// trusted, because a list applies only to the certificates of the CA that has signed it. A revocation from an
+// earlier call stays in force, unless its CA has signed a newer list or is no longer trusted.
 func (k *Keys) AdoptCRLs(offered [][]byte) {
 	if k == nil {
 		return
@@ -53,7 +56,8 @@ func (k *Keys) AdoptCRLs(offered [][]byte) {
 		if slices.ContainsFunc(lists, func(l crl) bool { return bytes.Equal(l.Raw, der) }) {
 			continue
 		}
-		// The list of an unknown CA is kept too, because the CA file may get that CA a little later.
+		// The signature is not checked here. A list from an unknown CA is kept too, because that CA may be
+		// added to the CA file a little later.
 		if list, err := parseCRL(der); err == nil {
 			lists = append(lists, newCRL(list))
 		}
@@ -71,14 +75,15 @@ func verifiedLists(lists []crl, issuers []*x509.Certificate) []crl {
 	return slices.DeleteFunc(slices.Clone(lists), func(l crl) bool { return !slices.ContainsFunc(issuers, l.signedBy) })
 }
 
-// knownLists holds the lists of the CRL file, and the newest adopted ones. It is immutable.
+// knownLists holds the lists in the CRL file together with the newest adopted lists. It is immutable.
 type knownLists struct {
-	version         trustVersion // what it was derived from
+	version         trustVersion // identifies the files and adopted lists that it was built from
 	der             [][]byte
 	digest, summary string
 }
 
-// knownLists returns the current lists. It caches them, because each keepalive of a member asks.
+// knownLists returns the current lists. It caches the result, because a server needs the lists for each
+// keepalive of each member.
 func (k *Keys) knownLists() *knownLists {
 	s := k.state.Load()
 	version := k.trustVersion(s)
@@ -90,7 +95,8 @@ func (k *Keys) knownLists() *knownLists {
 	adopted := verifiedLists(*version.adopted, issuers)
 	byCA := groupByCA(slices.Concat(lists, adopted), issuers)
 	for _, l := range adopted {
-		// An outdated list would otherwise circulate among the servers for ever.
+		// Servers adopt each other's lists, so an outdated list would circulate forever unless it is dropped
+		// here.
 		ca, _ := l.ca(issuers)
 		isOutdated := slices.ContainsFunc(byCA[ca], l.olderThan)
 		isDuplicate := slices.ContainsFunc(lists, func(other crl) bool { return bytes.Equal(l.Raw, other.Raw) })
@@ -107,8 +113,8 @@ func (k *Keys) knownLists() *knownLists {
 	return known
 }
 
-// CRLs returns the lists of the CRL file and the newest adopted ones in DER, and a digest of them, which
-// is empty if there are none. The caller must not change them.
+// CRLs returns the lists in the CRL file and the newest adopted lists, in DER. digest identifies that set of
+// lists, and is empty if there are none. The caller must not modify the lists.
 func (k *Keys) CRLs() (lists [][]byte, digest string) {
 	if k == nil {
 		return nil, ""

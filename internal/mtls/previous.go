@@ -8,17 +8,19 @@ import (
 	"time"
 )
 
-// Previous describes the certificate that a new one of the same name would succeed.
+// Previous describes the latest certificate of a name, which a new certificate of that name would replace.
 type Previous struct {
 	Profile
-	// Found is false for a new name. InPlace reports that the certificate is in NAME.crt.
+	// Found reports whether the name has had a certificate. InPlace reports whether that is still in
+	// NAME.crt.
 	Found, InPlace bool
-	// Revoked reports that the CA's list has the certificate.
+	// Revoked reports whether the certificate is in the CA's revocation list.
 	Revoked bool
 }
 
-// FindPrevious describes NAME.crt in the directory of an [Authority] or, if that file was moved away or
-// is damaged, the newest copy that the CA has kept. It skips unreadable files. dir need not exist.
+// FindPrevious describes the certificate NAME.crt in dir, the directory of an [Authority]. If that file is
+// missing or corrupt, it describes the newest copy that the CA has kept for the name. It skips unreadable
+// files, and dir need not exist.
 func FindPrevious(dir, name string) Previous {
 	cert, err := ReadCertificate(filepath.Join(dir, name+".crt"))
 	inPlace := err == nil
@@ -35,7 +37,7 @@ func FindPrevious(dir, name string) Previous {
 	return p
 }
 
-// newestCopy returns the last certificate of a name in issuedDir, or nil.
+// newestCopy returns the most recently issued certificate of a name in issuedDir, or nil if there is none.
 func newestCopy(dir, name string) (newest *x509.Certificate) {
 	var issued, written time.Time
 	entries, _ := os.ReadDir(filepath.Join(dir, issuedDir))
@@ -44,7 +46,7 @@ func newestCopy(dir, name string) (newest *x509.Certificate) {
 		if err != nil || cert.Subject.CommonName != name {
 			continue
 		}
-		// A certificate has its time in whole seconds, so the file's time breaks a tie.
+		// NotBefore has only whole seconds, so the file's modification time breaks a tie.
 		info, err := entry.Info()
 		if err == nil && cmp.Or(cert.NotBefore.Compare(issued), info.ModTime().Compare(written)) > 0 {
 			newest, issued, written = cert, cert.NotBefore, info.ModTime()

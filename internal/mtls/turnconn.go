@@ -11,15 +11,16 @@ import (
 	"time"
 )
 
-// This file makes a connection's handshake take [turns]. A turn begins when the client's hello has arrived
-// in full, and ends before the server writes. So it never includes a wait for the client, however slow.
+// This file makes the TLS handshake of an accepted connection wait in the queue of turns.go. A handshake
+// requests a turn when the client's hello has arrived in full. The turn ends at the next read or write on the
+// connection. So a turn covers only computation, and a slow client cannot hold one.
 
 // turnWaitMax is how long a handshake waits for its turn. The connection's deadline applies too.
 const turnWaitMax = 5 * time.Second
 
 var errNoTurn = errors.New("the connection has ended while its handshake waited for a turn")
 
-// turnListener returns each connection as a [turnConn].
+// turnListener wraps each accepted connection in a [turnConn].
 type turnListener struct {
 	net.Listener
 	turns  *turns
@@ -40,21 +41,23 @@ func (l *turnListener) Accept() (net.Conn, error) {
 	return &turnConn{Conn: c, listener: l}, nil
 }
 
-// Close also drops the handshakes that are waiting, which would delay the server's stop.
+// Close closes the listener. It also fails the handshakes that are waiting for a turn, because they would
+// delay the server's stop.
 func (l *turnListener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return l.Listener.Close()
 }
 
-// turnConn is a connection below TLS whose handshake takes turns.
+// turnConn is the connection below TLS. It makes the handshake wait for a turn, and ends that turn.
 type turnConn struct {
 	net.Conn
 	listener *turnListener
-	turn     atomic.Pointer[turn] // the one in progress
-	ahead    *readAhead           // what the next Read returns; crypto/tls serializes reads and the handshake
+	turn     atomic.Pointer[turn] // nil unless a turn is in progress
+	ahead    *readAhead           // for the next Read; no lock: crypto/tls serializes reads and the handshake
 }
 
-// readAhead is a read of one byte in the background.
+// readAhead is a background read of one byte, which [turnConn.whenGone] starts. The next Read returns its
+// result.
 type readAhead struct {
 	done   chan struct{}
 	failed chan struct{} // closed if the read has returned an error
@@ -65,19 +68,22 @@ type readAhead struct {
 // NetConn returns the wrapped connection.
 func (c *turnConn) NetConn() net.Conn { return c.Conn }
 
-// configInTurn waits for a turn, and then calls config.
+// configInTurn waits for a turn, and then returns the result of config, with a key that signs only in a turn.
 func (c *turnConn) configInTurn(config func() *tls.Config) (*tls.Config, error) {
 	if err := c.awaitTurn(); err != nil {
 		return nil, err
 	}
-	result := config() // in the turn, or the other ports would wait behind a crowd's checks of the files
+	// config checks whether the TLS files have changed, which the server's other ports do too. If a crowd of
+	// handshakes called it before their turns, those ports would have to wait behind them all.
+	result := config()
 	own := &result.Certificates[0]
 	own.PrivateKey = turnSigner{own.PrivateKey.(crypto.Signer), c}
 	return result, nil
 }
 
-// awaitTurn returns when c has a turn. If the client gives up first, it closes c, so that crypto/tls
-// sends no alert: clients report one as a rejected certificate.
+// awaitTurn waits until c has a turn. It fails if the client disconnects, the listener is closed or
+// turnWaitMax passes. It then closes c, so that crypto/tls cannot send an alert, which the client would
+// report as a rejected certificate.
 func (c *turnConn) awaitTurn() error {
 	if c.turn.Load() != nil {
 		return nil
@@ -92,6 +98,7 @@ func (c *turnConn) awaitTurn() error {
 	return nil
 }
 
+// awaitGrant reports whether t has begun in time. It starts no background read if t has begun already.
 func (c *turnConn) awaitGrant(t *turn) bool {
 	select {
 	case <-t.granted:
@@ -108,8 +115,8 @@ func (c *turnConn) awaitGrant(t *turn) bool {
 	return false
 }
 
-// whenGone returns a channel that is closed if the connection fails before the client sends anything more.
-// Only a read shows that the client has closed it.
+// whenGone returns a channel that is closed if the connection fails before the client sends more data. Only a
+// read can show that the client has closed the connection, so whenGone starts one in the background.
 func (c *turnConn) whenGone() <-chan struct{} {
 	if c.ahead != nil {
 		return c.ahead.failed
@@ -160,8 +167,9 @@ func (c *turnConn) Close() error {
 	return c.Conn.Close()
 }
 
-// turnSigner signs only in a turn. If the server has requested a second hello, for another key
-// exchange, that write has ended the first turn.
+// turnSigner is a private key that signs only during a turn. Usually the turn that began at the client's
+// hello is still in progress. But if the server has requested a second hello, to use another key exchange,
+// writing that request has ended the turn, and Sign must wait for a new one.
 type turnSigner struct {
 	crypto.Signer
 	conn *turnConn

@@ -8,8 +8,9 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// checkPin checks a change that command has made, by the rules for a member that places an identity
-// on itself. It must precede the model's own step.
+// checkPin checks the change c, which command has made, against the rules for a pinned placement: one that a
+// member has made on itself. Call it before the model applies c, because it needs the identity's previous
+// state.
 func (m *model) checkPin(command *commandpb.Command, c *fsm.Change) error {
 	before, after := m.current[c.Identity], c.Entry
 	hasNewOwner := after.Owner != 0 && uint64(after.Epoch) != before.Epoch

@@ -14,8 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reserveCPU returns a CPU for the members. It confines this process to the others, and with it the
-// servers that it starts. A slow recovery can then be traced to one side.
+// reserveCPU returns a CPU that is reserved for the members. It confines this process to the other CPUs, and
+// the servers that this process starts inherit that. Members and servers then do not compete for a CPU, so a
+// slow recovery can be attributed to one of the two.
 func reserveCPU(ctx context.Context) (int, error) {
 	var allowed unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &allowed); err != nil {

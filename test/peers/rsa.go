@@ -19,8 +19,9 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// withRSAKey issues a copy of a certificate for an RSA key. Its slow signatures make the servers the
-// bottleneck of a fleet that is small enough for one process.
+// withRSAKey issues a copy of a certificate with an RSA key, and returns the new files. RSA signatures are
+// slow, so the servers' handshakes become the bottleneck even for a fleet that is small enough to run in one
+// process.
 func withRSAKey(files lookupclient.TLSFiles, bits int) (lookupclient.TLSFiles, error) {
 	dir := filepath.Dir(files.CA)
 	ca, caErr := tls.LoadX509KeyPair(files.CA, filepath.Join(dir, mtls.AuthorityKey))
@@ -42,7 +43,8 @@ func withRSAKey(files lookupclient.TLSFiles, bits int) (lookupclient.TLSFiles, e
 	)
 }
 
-// cachedRSAKey keeps its key beside the binaries, because generating one takes seconds.
+// cachedRSAKey returns an RSA key of the given size. Generating a key takes seconds, so it caches the key in
+// a file beside the binaries.
 func cachedRSAKey(bits int) (*rsa.PrivateKey, error) {
 	path := binary(fmt.Sprintf("peers-rsa%d.der", bits))
 	der, err := os.ReadFile(path)

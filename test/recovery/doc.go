@@ -5,8 +5,9 @@
 // its own machine. Each server has two cores and a run queue, in which its handshakes, reads and writes
 // wait for each other. So the results do not depend on this machine's speed or load.
 //
-// One member that runs costs the servers as much as many would. The model omits the cost of requests and
-// events beyond their reads and writes, so it flatters the servers. To see the figures:
+// To simulate a large fleet, the model charges the servers for each running member as much as many members
+// would cost. It charges for requests and events only their reads and writes, so real servers are slower than
+// the model. To see the figures:
 //
 //	TEST_LONG=1 go test -v ./test/recovery
 //	TEST_LONG=1 go test -v ./test/recovery -run Recovery/RSA-2048-3000-direct/power-cut -fleet 6000

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Begin makes the kernel drop each packet for a connection or a listener, before TCP sees it.
+// Begin makes the kernel drop every packet that arrives for a connection or a listener. The packets are
+// dropped before TCP sees them, so the sender gets no acknowledgment and no reset, as in a partition.
 func Begin(t testing.TB, socket syscall.Conn) {
 	t.Helper()
 	raw, err := socket.SyscallConn()

@@ -9,12 +9,14 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// hasPinning reports whether the members of a seed also place identities on themselves.
+// hasPinning reports whether, in the run with this seed, the members also place identities on themselves.
 func hasPinning(seed uint64) bool {
-	return seed > lastMutantSeed && seed%17 < 6 // coprime to the other choices by seed
+	// 17 is coprime to the moduli of the other choices that depend on the seed, so all combinations occur.
+	return seed > lastMutantSeed && seed%17 < 6
 }
 
-// awaitPinLevel waits until the new cluster has its feature level, before the first fault.
+// awaitPinLevel waits until the new cluster has reached the feature level that allows pinning. Call it before
+// the first fault.
 func (w *world) awaitPinLevel() {
 	client := w.client("operator")
 	defer func() { _ = client.Close() }()
@@ -27,8 +29,8 @@ func (w *world) awaitPinLevel() {
 	})
 }
 
-// placeOnOwnMember places identities on the member of the caller's host, until ctx is done. The other
-// callers contend for the same identities.
+// placeOnOwnMember repeatedly places identities on the member that runs on the caller's host, until ctx is
+// done. The other callers compete for the same identities.
 func (c *caller) placeOnOwnMember(ctx context.Context) {
 	for ctx.Err() == nil {
 		c.w.mu.Lock()

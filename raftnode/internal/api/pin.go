@@ -9,7 +9,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/api/apimsg"
 )
 
-// pin makes the caller's own incarnation the only possible owner. See [fsm.Place.On].
+// pin makes the incarnation on the only possible owner. The state machine checks that the incarnation belongs
+// to the caller. See [fsm.Place.On].
 func (p *placeOp) pin(on placement.Incarnation) {
 	if p.keep != keepNotRequested {
 		p.invalid = cmp.Or(p.invalid, apimsg.Invalid("on excludes keep, because any member must be able to run an always-on identity"))
@@ -17,7 +18,7 @@ func (p *placeOp) pin(on placement.Incarnation) {
 	p.on, p.command.Body = on, &fsm.Place{Identity: p.id, On: on}
 }
 
-// pinError returns the error for the verdict Denied or NotEligible.
+// pinError returns the error of a pinned placement whose verdict is Denied or NotEligible.
 func (p *placeOp) pinError(verdict placement.Verdict) error {
 	data := apimsg.IdentityData(p.id)
 	if verdict == placement.Denied {

@@ -11,11 +11,12 @@ import (
 	"github.com/berth/berth/raftnode/internal/api/serving"
 )
 
-// sharedRemovalWaitMax is how long the removals of a batch wait together. Each new view costs them a
-// lookup, so those with a slow owner then wait like unary calls, which only their own identity wakes.
+// sharedRemovalWaitMax is how long the removals of a batch wait together for their owners to stop. While they
+// do, every change of the state costs one lookup for each of them. So after this time, each remaining removal
+// waits by itself like a unary call, which wakes only when its own identity changes.
 const sharedRemovalWaitMax = 250 * time.Millisecond
 
-// removeBatch serves a pipeline's batch of Remove calls without an epoch.
+// removeBatch serves a batch of Remove calls from a pipeline. The calls name no epoch.
 type removeBatch struct {
 	*pipeline.Batch
 	serving.Leader
@@ -30,7 +31,7 @@ type batchedRemoval struct {
 func (b *removeBatch) run(ctx context.Context) {
 	caller, err := b.CommandCaller(ctx)
 	if err != nil {
-		b.DetachAll() // each reports the error
+		b.DetachAll() // each call then runs by itself, and reports the error
 		return
 	}
 	waiting := b.evict(ctx, caller)
@@ -42,7 +43,8 @@ func (b *removeBatch) run(ctx context.Context) {
 	}
 }
 
-// evict proposes the commands, and returns the removals that have begun. It fails the other calls.
+// evict proposes the commands of all valid calls together, and returns the removals that have begun. It
+// responds to the other calls with their errors.
 func (b *removeBatch) evict(ctx context.Context, caller string) (begun []batchedRemoval) {
 	proposed, commands := make([]batchedRemoval, 0, len(b.Calls)), make([]fsm.Command, 0, len(b.Calls))
 	for _, c := range b.Calls {
@@ -60,7 +62,8 @@ func (b *removeBatch) evict(ctx context.Context, caller string) (begun []batched
 	if len(commands) == 0 {
 		return nil
 	}
-	for i, outcome := range b.Driver.Offers.Propose(ctx, commands...) { // O4
+	// Rule O4 in docs/internals/leases.md: an identity's open offer must be committed before its removal.
+	for i, outcome := range b.Driver.Offers.Propose(ctx, commands...) {
 		r := proposed[i]
 		if outcome.Err != nil {
 			b.Fail(r.call, apimsg.OutcomeError(outcome.Err))
@@ -73,7 +76,8 @@ func (b *removeBatch) evict(ctx context.Context, caller string) (begun []batched
 	return begun
 }
 
-// awaitTogether responds to each removal as soon as it is done, and returns those that take longer.
+// awaitTogether responds to each removal as soon as it is done. It waits for at most sharedRemovalWaitMax,
+// and returns the removals that are not done by then.
 func (b *removeBatch) awaitTogether(ctx context.Context, waiting []batchedRemoval) []batchedRemoval {
 	wait := sharedRemovalWaitMax
 	for _, r := range waiting {

@@ -128,7 +128,7 @@ const (
 	keepsLength             // it does not delete Content-Length
 )
 
-// compressLate decides when the response begins.
+// compressLate decides whether to compress only when the response begins. mistakes has the mistakes to make.
 func compressLate(next http.Handler, encoding string, mistakes int) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		serveHooked(next, w, req, func() io.WriteCloser {
@@ -160,7 +160,7 @@ func labelStoredGzip(next http.Handler) http.HandlerFunc {
 	}
 }
 
-// labelStoredGzipEarly does so before it calls the handler.
+// labelStoredGzipEarly is like labelStoredGzip, but sets Content-Encoding before it calls the handler.
 func labelStoredGzipEarly(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		if isPrecompressed(req) {
@@ -182,7 +182,8 @@ func copyHeaderValues(next http.Handler) http.HandlerFunc {
 	}
 }
 
-// beginSession gives a new visitor a session. It adds that to the request, so only the first process begins one.
+// beginSession gives a new visitor a session. It also adds the session to the request, so that the owner of a
+// forwarded request does not begin a second session.
 func beginSession(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		if req.Header.Get("X-Token") == "" {

@@ -21,7 +21,7 @@ import (
 	"github.com/riverqueue/river/rivermigrate"
 )
 
-// workersMax is the number in River's own benchmark.
+// workersMax is the number of workers in River's own benchmark.
 const workersMax = 2000
 
 var tunings = map[string]river.QueueConfig{
@@ -98,7 +98,7 @@ func startWorkers(ctx context.Context, pool *pgxpool.Pool, queue river.QueueConf
 		return err
 	}))
 	client, err := river.NewClient(driver, &river.Config{
-		FetchCooldown: queue.FetchCooldown, // it also spaces the notifications
+		FetchCooldown: queue.FetchCooldown, // also the minimum time between notifications
 		Queues:        map[string]river.QueueConfig{river.QueueDefault: queue},
 		Workers:       workers,
 	})

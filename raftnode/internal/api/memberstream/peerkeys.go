@@ -20,15 +20,17 @@ func (m *memberStream) peerKeys(inc placement.Incarnation) map[string][]byte {
 	caller := access.CallerOf(m.ctx)
 	keys := make(map[string][]byte, len(member.Kinds))
 	for _, kind := range member.Kinds {
-		if caller.MayUse(kind) { // it may have resumed with a narrower certificate
+		// The member may have resumed its incarnation with a certificate that allows fewer kinds than at its
+		// join.
+		if caller.MayUse(kind) {
 			keys[kind] = peerKey(view.Cluster, kind)
 		}
 	}
 	return keys
 }
 
-// peerKey derives a kind's secret from the index's seed, which is random, the same on each leader, and
-// unknown to members.
+// peerKey derives a kind's secret from the cluster's Seed. The seed suits that purpose because it is random,
+// every leader has the same one in the replicated state, and members never learn it.
 func peerKey(cluster snapshot.Cluster, kind string) []byte {
 	mac := hmac.New(sha256.New, binary.BigEndian.AppendUint64(nil, cluster.Seed))
 	mac.Write([]byte("peer key " + cluster.ID + " " + kind))

@@ -8,13 +8,15 @@ import (
 	"github.com/berth/berth/raftnode/internal/api/serving"
 )
 
-// sentRevocations holds the digest of the revocation lists that a member has.
+// sentRevocations records which revocation lists a member has, so that its stream sends them only after a
+// change.
 type sentRevocations struct {
 	mu     sync.Mutex
 	digest *string // nil if the member wants no lists
 }
 
-// update returns the server's lists if the member lacks them, and otherwise nil.
+// update returns the server's lists if the member lacks them, and records them as sent. Otherwise it returns
+// nil.
 func (r *sentRevocations) update(b serving.Backend) *apiv1.Revocations {
 	lists, digest := b.CRLs()
 	r.mu.Lock()

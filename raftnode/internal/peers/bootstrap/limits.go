@@ -21,13 +21,14 @@ type limitTable struct {
 	smallest atomic.Pointer[Limits] // includes this server's; read for each placement
 }
 
-// Limits returns the smallest limits among the cluster's servers, because each must hold the whole
-// state. A server that is down still counts until it is removed, if this process has heard from it.
+// Limits returns the smallest limits among the cluster's servers, because every server must hold the whole
+// state. A server that is down counts until it is removed from the cluster, provided that this process has
+// received its limits.
 func (b *Bootstrapper) Limits() Limits { return *b.limits.smallest.Load() }
 
 // recordLimits records the limits of a server of this cluster.
 func (b *Bootstrapper) recordLimits(server string, l Limits) {
-	if l.Placements <= 0 || l.Alarms <= 0 { // the hello has none
+	if l.Placements <= 0 || l.Alarms <= 0 { // the server's hello had no limits
 		return
 	}
 	b.limits.mu.Lock()
@@ -36,8 +37,8 @@ func (b *Bootstrapper) recordLimits(server string, l Limits) {
 	b.updateLimits()
 }
 
-// updateLimits discards the limits of servers that are not in the Raft group, and finds the smallest
-// of the rest.
+// updateLimits discards the limits of the servers that are not in the Raft group. It then recomputes the
+// smallest limits of the remaining servers and this one.
 func (b *Bootstrapper) updateLimits() {
 	g, t := b.server.Group(), &b.limits
 	t.mu.Lock()

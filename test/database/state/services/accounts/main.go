@@ -72,7 +72,7 @@ func run(ctx context.Context) error {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
-		_ = json.NewEncoder(w).Encode(changed) // the caller then counts no acknowledgment
+		_ = json.NewEncoder(w).Encode(changed) // after a failure, the caller counts the order as unacknowledged
 	})
 	return s.Run(ctx)
 }
@@ -96,7 +96,8 @@ func (a *account) send(key *lookupclient.Key, to, id string) error {
 	return key.Send(placement.Identity{Kind: kind, Key: to}, "credit", id)
 }
 
-// work ignores its context, so only the library keeps a canceled job's result out.
+// work ignores its context on purpose. If the job is canceled meanwhile, the library alone must discard the
+// result.
 func work(_ context.Context, job *lookupclient.Job[account, order]) (lookupclient.Change[account], error) {
 	o := job.Args
 	time.Sleep(time.Duration(o.WorkMs) * time.Millisecond)
