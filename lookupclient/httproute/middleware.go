@@ -8,15 +8,17 @@ import (
 	"github.com/berth/berth/internal/httpproxy"
 )
 
-// This file decides how an owner's response passes the middleware of a forwarder.
+// If a router has middleware around it, a forwarded request passes that middleware twice: on the forwarder,
+// and on the owner. Middleware that changes the response, such as compression, must not apply to it twice.
+// This file decides how the owner's response passes the forwarder's middleware.
 
-// passage is that decision for one request.
+// passage is how the response to one forwarded request passes the forwarder's middleware.
 type passage uint8
 
 const (
 	// passesOnce applies if no middleware can change the response, or if the owner runs other middleware.
 	passesOnce passage = iota
-	// passesAround needs Outermost: see relay.go.
+	// passesAround takes the response around the forwarder's middleware. It needs Outermost: see relay.go.
 	passesAround
 	// passesAsPart is for a response that is only a part of the application's own: the application has made
 	// the request itself, or has begun to respond. See acceptencoding.go.
@@ -56,7 +58,8 @@ func (fw *forwarder) choosePassage(w http.ResponseWriter, req *http.Request) (pa
 	return 0, errNeedsOutermost
 }
 
-// prepareRelay applies what the boundary knows of the request, and returns the user's address.
+// prepareRelay prepares a request whose response will bypass the forwarder's middleware. It keeps that
+// middleware's deadline from cutting off the response, and returns the user's address for the owner.
 func (f *forwarding) prepareRelay(b *boundary) (remoteAddr string) {
 	if _, hasDeadline := f.in.Context().Deadline(); hasDeadline {
 		cancelRequest := f.cancel
@@ -64,22 +67,24 @@ func (f *forwarding) prepareRelay(b *boundary) (remoteAddr string) {
 		f.hopContext, cancelHop = b.hopContext(f.in.Context())
 		f.cancel = func() { cancelRequest(); cancelHop() }
 	}
-	return b.remoteAddr // the owner's middleware makes the same changes to it
+	// This is the address from before the middleware, because the owner's middleware will change it again.
+	return b.remoteAddr
 }
 
-// setAcceptEncoding lets the middleware compress whose result the client gets.
+// setAcceptEncoding sets Accept-Encoding in the request to the owner, so that only one process compresses the
+// response. That is the owner if the response bypasses the forwarder's middleware, and otherwise the forwarder.
 func (f *forwarding) setAcceptEncoding(out http.Header) {
 	switch f.passage {
 	case passesAround:
 		if arrived := boundaryOf(f.in).acceptEncoding; arrived != nil {
-			out["Accept-Encoding"] = arrived // some middleware removes it
+			out["Accept-Encoding"] = arrived // the forwarder's middleware may have removed the header
 		}
 	case passesAsPart:
 		hideAcceptEncoding(out)
 	}
 }
 
-// beginPassage chooses the writer for a final response that is no upgrade.
+// beginPassage chooses the writer for the owner's final response, which must not be a protocol upgrade.
 func (f *forwarding) beginPassage(resp *http.Response) error {
 	defer delete(resp.Header, headerWritten)
 	outermost := f.w
@@ -93,7 +98,8 @@ func (f *forwarding) beginPassage(resp *http.Response) error {
 		}
 		f.responseWriter, outermost = f.relay, b.server
 	}
-	// Middleware that compresses need not delete a length that no handler sets. This server adds it again.
+	// The owner's server adds a Content-Length to a short response by itself. Middleware that compresses may not
+	// expect that header, and would leave a wrong length. So remove it: this process's server adds it again.
 	mayBeAdded := resp.ContentLength <= addedLengthMax && f.in.Method != http.MethodHead
 	if f.passage != passesOnce && mayBeAdded && !isServerWriter(outermost) {
 		delete(resp.Header, "Content-Length")
