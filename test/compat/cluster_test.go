@@ -25,6 +25,10 @@ import (
 // timeout bounds every wait. It is generous, because only a failing check reaches it.
 const timeout = 90 * time.Second
 
+// processLifetime ends a command that hangs. It also limits servers, so it must outlast the longest check
+// on a busy machine.
+const processLifetime = 15 * time.Minute
+
 // eventually calls f until it succeeds.
 func eventually(t *testing.T, what string, f func() error) {
 	t.Helper()
@@ -175,7 +179,7 @@ func (c *cluster) path(name string) string { return filepath.Join(c.dir, name) }
 
 // command returns a command that sees nothing of the user's environment or home directory.
 func (c *cluster) command(program string, args ...string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(context.Background(), 4*timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), processLifetime)
 	c.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Env = c.dir, []string{"HOME=" + c.dir, "TMPDIR=" + os.TempDir(), "PATH=" + os.Getenv("PATH")}
@@ -278,18 +282,12 @@ func (c *cluster) status(s *server) (status serverStatus, err error) {
 // elect makes a server the leader.
 func (c *cluster) elect(v *version, s *server) {
 	c.t.Helper()
-	transfer := func(to ...string) ([]byte, error) {
-		return c.command(v.berth(), slices.Concat([]string{"server", "transfer"}, to, c.clientFlags())...).CombinedOutput()
-	}
+	transfer := append([]string{"server", "transfer", s.name}, c.clientFlags()...)
 	eventually(c.t, "make "+s.name+" the leader", func() error {
 		if status, err := c.status(s); err != nil || status.Role == "LEADER" {
 			return err
 		}
-		b, err := transfer(s.name)
-		if err != nil {
-			c.t.Logf("transfer to %s: %s", s.name, b)
-			_, _ = transfer() // ends the term: in it, a released leader tries each server only once
-		}
+		b, err := c.command(v.berth(), transfer...).CombinedOutput()
 		return fmt.Errorf("it is a follower; transfer: %v: %s", err, b)
 	})
 	c.awaitReady(c.servers...)

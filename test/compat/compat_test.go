@@ -20,6 +20,7 @@ var checks = map[string]func(t *testing.T, release, tree *version){
 	"output":    checkOutput,
 	"chart":     checkChart,
 	"libraries": checkLibraries,
+	"jobs":      checkFrozenJobs,
 
 	"upgrade":    checkUpgrade,
 	"agent":      checkAgent,

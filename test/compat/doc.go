@@ -29,12 +29,17 @@
 //   - libraries: services for berth-state, in Node.js and Python, pass their type checks and give the same
 //     results. Instances of both versions take turns on one row in PostgreSQL, and fence each other.
 //     The tree's also continue the frozen rows of every release. This check needs no build.
+//   - jobs: the tree's services in Go, Node.js and Python finish the work in each release's frozen rows.
+//     The frozen alarms wake the keys, each job and step of migration runs once, and each message arrives
+//     once, also if its receipt is already stored.
 //
 // # Rolling upgrades
 //
 //   - upgrade: an upgrade, the rollback of one server and finalizing, all with TLS and under load, fail
 //     no call, lose no acknowledged change or lease, and leave the servers with equal digests. It
-//     starts from a new cluster, and from a frozen one at feature level 3.
+//     starts from a new cluster, and from a frozen one at feature level 3. In the new cluster, a Go
+//     service and agents with a Node.js service are upgraded too, and one instance of each is rolled back.
+//     They use TLS, fail no request, and apply each write, job and message once.
 //   - agent: agents and gateways of both versions serve one kind from one configuration file, with
 //     the same hooks, headers, statuses and metrics, and hand keys over in both directions.
 //   - service: the release's counter from the README, built with each version, forwards requests to the

@@ -3,40 +3,24 @@ package compat
 import (
 	"bytes"
 	"encoding/json"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 )
 
-// probeModFile returns a go.mod that builds berth with testdata/probe.go added to its copy of
-// cobra. That binary reports its command tree, hidden parts included, and runs no command. It
-// depends neither on help texts nor on how berth's own code is laid out.
-func probeModFile(t *testing.T, v *version) string {
-	const cobra, entry = "github.com/spf13/cobra", "func (c *Command) ExecuteC() (cmd *Command, err error) {"
-	original := strings.TrimSpace(string(goTool(t, v.src, "list", "-m", "-f", "{{.Dir}}", cobra)))
-	dir := filepath.Join(v.bin, "cobra")
-	must(t, os.RemoveAll(dir))
-	must(t, os.CopyFS(dir, os.DirFS(original)))
-	command := string(read(t, filepath.Join(dir, "command.go")))
-	if !strings.Contains(command, entry) {
-		t.Fatalf("%s/command.go no longer contains %q", original, entry)
-	}
-	for path, content := range map[string][]byte{
-		"cobra/command.go": []byte(strings.Replace(command, entry, entry+" probe(c);", 1)),
-		"cobra/probe.go":   read(t, "testdata/probe.go"),
-		"probe.mod":        read(t, filepath.Join(v.src, "go.mod")),
-		"probe.sum":        read(t, filepath.Join(v.src, "go.sum")),
-	} {
-		must(t, os.WriteFile(filepath.Join(v.bin, path), content, 0o644))
-	}
-	modFile := filepath.Join(v.bin, "probe.mod")
-	goTool(t, v.src, "mod", "edit", "-replace", cobra+"="+dir, modFile)
-	return modFile
+// buildProbe builds testdata/probe as if it were a command of this version. It then shares all compiled
+// packages with berth.
+func (v *version) buildProbe(t *testing.T) {
+	files := map[string]string{filepath.Join(v.src, "cmd/probe/main.go"): abs(t, "testdata/probe/main.go")}
+	content, err := json.Marshal(map[string]any{"Replace": files})
+	must(t, err)
+	overlay := filepath.Join(t.TempDir(), "overlay.json")
+	write(t, overlay, content)
+	goBuild(t, v.src, v.probe(), "-overlay", overlay, "./cmd/probe")
 }
 
-// flagTrial is the type of the same name in testdata/probe.go.
+// flagTrial is the type of the same name in testdata/probe/main.go.
 type flagTrial struct {
 	Command, Canonical, Flag, Shorthand string
 	Values                              []string
@@ -62,7 +46,7 @@ var textValues = map[string][]string{
 	"phase":       {"pending", "settled", "tombstone"},
 	"read-leases": {"on", "off"},
 	"require":     {"zone=a", "none"},
-	"role":        {"reader", "client", "member", "operator", "admin", "server"},
+	"role":        {"metrics", "backup", "reader", "client", "member", "operator", "admin", "server"},
 	"settle":      {"on-confirm", "on-place"},
 	"strategy":    {"rendezvous", "least-loaded"},
 	"timing":      {"lan", "local", "wan"},

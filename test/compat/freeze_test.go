@@ -1,6 +1,8 @@
 package compat
 
 import (
+	"archive/zip"
+	"bytes"
 	"encoding/json"
 	"flag"
 	"os"
@@ -56,6 +58,8 @@ func TestFreeze(t *testing.T) {
 	f.writeRows()
 	f.writeFaultRun()
 	f.writeLibraryRows()
+	f.writeJobs()
+	f.writeInitFiles()
 	f.readOffline()
 	f.writeJSON("views.json", f.views)
 
@@ -195,8 +199,20 @@ func (f *freezer) writeLibraryRows() {
 	for _, s := range installLibraries(f.t, f.release).startServices(f.t, server.newDatabase("frozen")) {
 		writeFrozenRows(s)
 	}
-	dump := output(f.t, server.command("pg_dump", "--inserts", "--no-owner", "frozen"))
-	f.loose[libraryRowsFile] = dumpNoise.ReplaceAll(dump, nil)
+	f.loose[libraryRowsFile] = server.dump("frozen")
+}
+
+// writeInitFiles keeps the working directory of berth init, with the context that it has added.
+func (f *freezer) writeInitFiles() {
+	c := newCluster(f.t)
+	c.env = []string{"XDG_CONFIG_HOME=" + c.path("config")}
+	output(f.t, c.command(f.release.berth(), "init", "127.0.0.1", "127.0.0.2", "127.0.0.3"))
+
+	var b bytes.Buffer
+	archive := zip.NewWriter(&b)
+	must(f.t, archive.AddFS(os.DirFS(c.dir)))
+	must(f.t, archive.Close())
+	f.loose["init.zip"] = b.Bytes()
 }
 
 // readOffline lets the release read a copy of the files, because opening a data directory changes it.

@@ -1,9 +1,7 @@
 package compat
 
 import (
-	"bytes"
 	"path/filepath"
-	"regexp"
 	"testing"
 )
 
@@ -11,9 +9,6 @@ import (
 // package stored, because they need PostgreSQL, Node.js and Python.
 
 const libraryRowsFile = "berth-state.sql"
-
-// dumpNoise matches the lines of pg_dump that are empty, or depend on its version.
-var dumpNoise = regexp.MustCompile(`(?m)^((--|SET |SELECT pg_catalog|\\).*)?\n`)
 
 func writeFrozenRows(s *cartService) {
 	owner := cartOwner{s, s.runtime + "%2F%C3%A4", firstEpoch + 1}
@@ -35,9 +30,7 @@ func checkFrozenRows(t *testing.T, server *postgres, tree libraries) {
 		release := filepath.Base(filepath.Dir(file))
 		t.Run(release, func(t *testing.T) {
 			database := server.newDatabase(release)
-			load := server.command("psql", "--set=ON_ERROR_STOP=1", release)
-			load.Stdin = bytes.NewReader(read(t, file))
-			output(t, load)
+			server.query(release, string(read(t, file)))
 			services := tree.startServices(t, database)
 			for _, writer := range services {
 				key := writer.runtime + "%2F%C3%A4"

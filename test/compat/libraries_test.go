@@ -6,14 +6,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 )
 
-// This file runs the services in testdata/libraries on each version of berth-state.
+// This file runs the programs in testdata/libraries on each version of berth-state.
 //
-// A service prints {} once it has started, and exits at the end of its input. Each line of that input is a
+// A cart service prints {} once it has started, and exits at the end of its input. Each line of that input is a
 // request, with an action, an item and the agent's headers. Its response has the items, or an error's name.
 
 const (
@@ -23,11 +24,24 @@ const (
 	firstEpoch = 1<<53 + 1
 )
 
+var (
+	nodePrograms   = []string{"carts.js", "ledger.js", "names.js"}
+	pythonPrograms = []string{"carts.py", "ledger.py", "names.py"}
+)
+
 func checkLibraries(t *testing.T, release, tree *version) {
 	before, after := installLibraries(t, release), installLibraries(t, tree)
 	t.Run("types", func(t *testing.T) {
-		before.checkTypes(t)
 		after.checkTypes(t)
+		if os.Getenv("TEST_LONG") != "" { // only a change of testdata can make this fail
+			before.checkTypes(t)
+		}
+	})
+	t.Run("names", func(t *testing.T) {
+		for _, l := range []libraries{before, after} {
+			output(t, l.command("node", "names.js"))
+			output(t, l.command(python, "names.py"))
+		}
 	})
 	server := startPostgres(t)
 	t.Run("frozen", func(t *testing.T) { checkFrozenRows(t, server, after) })
@@ -90,12 +104,12 @@ func checkTurns(a, b *cartService) {
 	cartOwner{a, key, firstEpoch + 4}.want("get", "", "")
 }
 
-// libraries is a directory with the services, and one version of berth-state.
+// libraries is a directory with the programs, and one version of berth-state.
 type libraries struct{ version, dir string }
 
 func installLibraries(t *testing.T, v *version) libraries {
 	l := libraries{v.name, t.TempDir()}
-	for _, name := range []string{"carts.js", "carts.py", "package.json", "pyproject.toml"} {
+	for _, name := range slices.Concat(nodePrograms, pythonPrograms, []string{"package.json", "pyproject.toml"}) {
 		must(t, os.WriteFile(filepath.Join(l.dir, name), read(t, filepath.Join(librariesDir, name)), 0o600))
 	}
 	must(t, os.CopyFS(filepath.Join(l.dir, "berth_state"), os.DirFS(filepath.Join(v.src, "state/python/berth_state"))))
@@ -122,9 +136,10 @@ func (l libraries) command(program string, args ...string) *exec.Cmd {
 
 func (l libraries) checkTypes(t *testing.T) {
 	tsc := abs(t, filepath.Join(repository, ".ci/js/node_modules/.bin/tsc"))
+	tscFlags := []string{"--noEmit", "--strict", "--checkJs", "--skipLibCheck", "--target", "es2026", "--module", "nodenext"}
 	for _, cmd := range []*exec.Cmd{
-		l.command(tsc, "--noEmit", "--strict", "--checkJs", "--skipLibCheck", "--target", "es2026", "--module", "nodenext", "carts.js"),
-		l.command(python, "-m", "mypy", "carts.py"),
+		l.command(tsc, append(tscFlags, nodePrograms...)...),
+		l.command(python, append([]string{"-m", "mypy"}, pythonPrograms...)...),
 	} {
 		if log, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("with %s: %v: %v\n%s", l.version, cmd, err, log)

@@ -5,7 +5,9 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"regexp"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -44,6 +46,21 @@ func startPostgres(t *testing.T) *postgres {
 func (p *postgres) newDatabase(name string) []string {
 	output(p.t, p.command("createdb", name))
 	return append(p.variables(), "PGDATABASE="+name)
+}
+
+// query runs statements in a database, and returns their rows, with "|" between the columns.
+func (p *postgres) query(database, statements string) string {
+	psql := p.command("psql", "--no-psqlrc", "--set=ON_ERROR_STOP=1", "--no-align", "--tuples-only", database)
+	psql.Stdin = strings.NewReader(statements)
+	return strings.TrimSpace(string(output(p.t, psql)))
+}
+
+// dumpNoise matches the lines of pg_dump that are empty, or depend on its version.
+var dumpNoise = regexp.MustCompile(`(?m)^((--|SET |SELECT pg_catalog|\\).*)?\n`)
+
+// dump returns the statements that create a database's tables and rows.
+func (p *postgres) dump(database string) []byte {
+	return dumpNoise.ReplaceAll(output(p.t, p.command("pg_dump", "--inserts", "--no-owner", database)), nil)
 }
 
 func (p *postgres) variables() []string {

@@ -58,7 +58,7 @@ func checkRevocation(t *testing.T, release, tree *version) {
 	for _, pair := range [][2]*version{{release, tree}, {tree, release}} {
 		c := newCluster(t)
 		c.useTLS(release)
-		for _, args := range [][]string{{"certs", "leaked", "--role=reader"}, {"certs", "valid", "--role=reader"}, {"certs", "revoke", "--refresh"}, {"certs", "revoke", "leaked"}} {
+		for _, args := range [][]string{{"certs", "leaked", "--role=reader"}, {"certs", "valid", "--role=reader"}, {"certs", "revoke", "leaked"}} {
 			output(t, c.command(pair[0].berth(), args...))
 		}
 		// Beside the CA file, all servers would read it.

@@ -20,7 +20,7 @@ func (v *version) counter() string { return filepath.Join(v.bin, "counter") }
 // buildCounter builds the last release's counter with this version's library.
 func (v *version) buildCounter(t *testing.T) {
 	source := filepath.Join(lastRelease(t).src, counterModule, "counter", "main.go")
-	goTool(t, filepath.Join(v.src, counterModule), "build", "-buildvcs=false", "-ldflags=-w", "-o", v.counter(), source)
+	goBuild(t, filepath.Join(v.src, counterModule), v.counter(), source)
 }
 
 // counter is a process of that program.

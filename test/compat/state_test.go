@@ -7,10 +7,9 @@ import (
 
 func (v *version) statePrograms() string { return filepath.Join(v.bin, "state") }
 
-// buildStatePrograms builds testdata/state in the counter's module, which has a database driver.
+// buildStatePrograms builds testdata/state in the cart's module, which has drivers for SQLite and PostgreSQL.
 func (v *version) buildStatePrograms(t *testing.T) {
-	args := []string{"build", "-buildvcs=false", "-ldflags=-w", "-o", v.statePrograms()}
-	goTool(t, filepath.Join(v.src, counterModule), append(args, glob(t, "testdata/state/*.go")...)...)
+	goBuild(t, filepath.Join(v.src, "examples/cart"), v.statePrograms(), glob(t, "testdata/state/*.go")...)
 }
 
 func startOneServer(t *testing.T, v *version) *cluster {

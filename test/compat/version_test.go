@@ -51,7 +51,7 @@ func workingTree(t *testing.T) *version {
 
 // version is a release or the working tree.
 type version struct {
-	name   string // such as 0.13.0, or treeName
+	name   string // such as 0.14.0, or treeName
 	commit string // empty for the tree
 	src    string // root of the source
 	bin    string // directory of the programs that build makes
@@ -76,9 +76,9 @@ func (v *version) build(t *testing.T) {
 	}
 	must(t, os.RemoveAll(stamp))
 	must(t, os.MkdirAll(v.bin, 0o755))
-	v.goBuild(t, v.berth(), "./cmd/berth")
-	v.goBuild(t, v.client(), glob(t, "testdata/client/*.go")...)
-	v.goBuild(t, v.probe(), "-modfile", probeModFile(t, v), "./cmd/berth")
+	goBuild(t, v.src, v.berth(), "./cmd/berth")
+	goBuild(t, v.src, v.client(), glob(t, "testdata/client/*.go")...)
+	v.buildProbe(t)
 	v.buildCounter(t)
 	v.buildStatePrograms(t)
 	must(t, os.WriteFile(stamp, inputs, 0o644))
@@ -89,7 +89,7 @@ func (v *version) digestOfInputs(t *testing.T) []byte {
 	digest := sha256.New()
 	fmt.Fprintln(digest, runtime.Version())
 	recipes := []string{"version_test.go", "flags_test.go", "service_test.go", "state_test.go"}
-	for _, pattern := range append(recipes, "testdata/*.go", "testdata/*/*.go", filepath.Join(v.src, "go.mod")) {
+	for _, pattern := range append(recipes, "testdata/*/*.go", filepath.Join(v.src, "go.mod")) {
 		for _, file := range glob(t, pattern) {
 			digest.Write(read(t, file))
 		}
@@ -97,9 +97,11 @@ func (v *version) digestOfInputs(t *testing.T) []byte {
 	return digest.Sum(nil)
 }
 
-func (v *version) goBuild(t *testing.T, out string, args ...string) {
+// goBuild builds a program in the module at dir. Its flags affect only the linker, so it shares the compiled
+// packages with all other builds.
+func goBuild(t *testing.T, dir, out string, args ...string) {
 	// A release has no repository of its own, so Go would stamp it with the tree's commit.
-	goTool(t, v.src, append([]string{"build", "-buildvcs=false", "-ldflags=-w", "-o", out}, args...)...)
+	goTool(t, dir, append([]string{"build", "-buildvcs=false", "-ldflags=-w", "-o", out}, args...)...)
 }
 
 func goTool(t *testing.T, dir string, args ...string) []byte {

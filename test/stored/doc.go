@@ -10,9 +10,10 @@
 //	               every kind of record, and each journal has entries that the log file lacks.
 //	saved.berth    a backup of that cluster
 //	single/s1      a single server, whose history and events are older than its snapshot
+//	jobs/s1        the server that has the alarms for jobs.sql
 //	config         the file of contexts
 //	history.jsonl  the history of a run of berth fault app
-//	rows.json      the rows of sqlstate, with a schema number and receipts
+//	rows.json      the rows of sqlstate, with a schema number, receipts and the table's ID
 //	views.json     what the release printed about these files. Today's berth must print the same values.
 //	schemas.json   the fields of the log and the snapshot, so that `make freeze` can tell which are new
 //
@@ -21,4 +22,7 @@
 //	founding-level   raftnode/internal/consensus/storage
 //	run.member       internal/runrecord
 //	berth-state.sql  test/compat, because berth-state needs PostgreSQL, Node.js and Python
+//	jobs.sql         test/compat too. It has the rows of services in Go, Node.js and Python, with steps of
+//	                 migration, waiting and failed jobs, pending messages, receipts, a floor and the table's ID.
+//	init.zip         cmd/berth. It is the directory in which berth init has run. Its keys protect nothing.
 package stored

@@ -38,7 +38,7 @@ func (rows tables) open(t *testing.T) *sql.DB {
 type frozenDatabase struct {
 	driver.Conn // nil, because sqlstate prepares no statement and begins no transaction
 	tables      tables
-	hasID       bool // no frozen table has an ID at first
+	hasNewID    bool // a table that was frozen without an ID has got one
 }
 
 func (d *frozenDatabase) Connect(context.Context) (driver.Conn, error) { return d, nil }
@@ -69,7 +69,7 @@ func (d *frozenDatabase) ExecContext(_ context.Context, statement string, args [
 	case strings.HasPrefix(statement, "DELETE"): // no receipt expires
 		return driver.RowsAffected(0), nil
 	case strings.Contains(statement, "berth-table-id"):
-		d.hasID = true
+		d.hasNewID = true
 		return driver.RowsAffected(1), nil
 	case strings.Contains(statement, "(identity, epoch, version)"):
 		// Every claim wins, because the stored epochs are those of another cluster.
@@ -91,12 +91,23 @@ func (d *frozenDatabase) QueryContext(_ context.Context, query string, args []dr
 		return &oneRow{int64(0)}, err
 	case strings.Contains(query, "group_concat(id || request || result"):
 		return d.findReceipts(query, args)
-	case strings.Contains(query, "berth-table-id") && d.hasID:
-		return &oneRow{int64(1)}, nil
+	case strings.Contains(query, "berth-table-id"):
+		return d.loadID(query)
 	case loadStatement.MatchString(query):
 		return d.load(query, args)
 	}
 	return nil, fmt.Errorf("unexpected query %q", query)
+}
+
+func (d *frozenDatabase) loadID(query string) (driver.Rows, error) {
+	if d.hasNewID {
+		return &oneRow{int64(1)}, nil
+	}
+	rows, err := d.find(query, "identity", []driver.NamedValue{{Value: "berth-table-id"}})
+	if len(rows) == 0 {
+		return nil, errors.Join(err, sql.ErrNoRows)
+	}
+	return &oneRow{int64(rows[0]["version"].(float64))}, nil // an ID is below 2⁵³
 }
 
 func (d *frozenDatabase) load(query string, args []driver.NamedValue) (driver.Rows, error) {

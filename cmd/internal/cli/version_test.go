@@ -36,9 +36,14 @@ func TestReleases_PagesNameTheirCommits(t *testing.T) {
 			t.Errorf("the changelog lacks %q", want)
 		}
 	}
-	for _, page := range []string{"README.md", "docs/install.md"} {
-		if text := read(page); !strings.Contains(text, "@"+commit) || !strings.Contains(text, version) {
-			t.Errorf("%s does not install release %s by its commit %s", page, version, commit)
+	for page, wanted := range map[string][]string{
+		"README.md":       {"release " + version},
+		"docs/install.md": {"release " + version, "git checkout " + commit, "berth@" + commit, "service@" + commit},
+	} {
+		for _, want := range wanted {
+			if !strings.Contains(read(page), want) {
+				t.Errorf("%s lacks %q", page, want)
+			}
 		}
 	}
 }

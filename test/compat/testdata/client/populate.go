@@ -19,7 +19,7 @@ import (
 var populateSteps = []func(c *lookupclient.Client, round string){
 	populateMembers, populatePlacements, populateRelapse, populateLocks,
 	populateAlarms, populateKept, populateOutdatedRemove, populateRebalancer,
-	populateOffer, populateCordon, populatePrefer, populateOutage, populateBalanced,
+	populateOffer, populateCordon, populatePrefer, populateOutage, populateBalanced, populatePinned,
 	populateUnhealthy, // last, because the member is unhealthy only for some seconds
 }
 

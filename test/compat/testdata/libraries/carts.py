@@ -1,4 +1,4 @@
-"""A service for berth-state 0.12.0, which uses each of its exported names and types.
+"""A service for berth-state, which stores plain values. names.py uses the other exported names.
 
 Its argument is "threads" or "asyncio". Do not change it to suit a later version.
 libraries_test.go describes its requests.

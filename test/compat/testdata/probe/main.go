@@ -1,9 +1,9 @@
-//go:build go1.21
-
-// This file is added to a copy of package cobra: see probeModFile. The build constraint raises the
-// language version above that of cobra's go.mod.
-
-package cobra
+// Command probe reports berth's commands and flags, hidden ones included, and runs none of them.
+// buildProbe places it below cmd in each version, where it may import that version's command tree.
+//
+//	probe list  prints all flags of all commands
+//	probe try   reads such a list, and prints the facts that hold for this version
+package main
 
 import (
 	"encoding/json"
@@ -13,7 +13,11 @@ import (
 	"os"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/cmdtree"
 )
 
 // flagTrial is a flag of one spelling of a command, and the values to try on it.
@@ -23,9 +27,9 @@ type flagTrial struct {
 	Type, Default                       string
 }
 
-// probe replaces the execution of the root command. With the argument "list" it prints all flags of
-// all commands. With "try" it reads such a list and prints the facts that hold for this binary.
-func probe(root *Command) {
+func main() {
+	root := cmdtree.New(&cli.App{In: os.Stdin, Out: os.Stdout, Err: os.Stderr})
+	cli.AcceptTypedValues(root)
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	root.InitDefaultVersionFlag()
@@ -48,10 +52,9 @@ func probe(root *Command) {
 	if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
 		log.Fatal(err)
 	}
-	os.Exit(0)
 }
 
-func probeList(c *Command, spelling string) (list []flagTrial) {
+func probeList(c *cobra.Command, spelling string) (list []flagTrial) {
 	c.InitDefaultHelpFlag() // also merges the inherited flags
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		list = append(list, flagTrial{
@@ -67,7 +70,7 @@ func probeList(c *Command, spelling string) (list []flagTrial) {
 	return list
 }
 
-func probeFind(root *Command, spelling string) *Command {
+func probeFind(root *cobra.Command, spelling string) *cobra.Command {
 	c, rest, err := root.Find(strings.Fields(spelling)[1:])
 	if err != nil || len(rest) > 0 {
 		return nil
@@ -75,7 +78,7 @@ func probeFind(root *Command, spelling string) *Command {
 	return c
 }
 
-func probeTry(root *Command, trial flagTrial, add func(format string, args ...any)) {
+func probeTry(root *cobra.Command, trial flagTrial, add func(format string, args ...any)) {
 	c := probeFind(root, trial.Command)
 	if c == nil || c != probeFind(root, trial.Canonical) {
 		return
@@ -125,7 +128,7 @@ func probeTry(root *Command, trial flagTrial, add func(format string, args ...an
 }
 
 // probeConfigFile tries each value of a flag as a key of the file in --config, if the command has one.
-func probeConfigFile(c *Command, f *pflag.Flag, key string, values []string, add func(format string, args ...any)) {
+func probeConfigFile(c *cobra.Command, f *pflag.Flag, key string, values []string, add func(format string, args ...any)) {
 	config := c.Flags().Lookup("config")
 	if config == nil {
 		return
@@ -145,7 +148,7 @@ func probeConfigFile(c *Command, f *pflag.Flag, key string, values []string, add
 }
 
 // probePrepare marks all flags as unset, and runs the hook that sets them from other sources.
-func probePrepare(c *Command) error {
+func probePrepare(c *cobra.Command) error {
 	c.Flags().VisitAll(func(f *pflag.Flag) { f.Changed = false })
 	for p := c; p != nil; p = p.Parent() {
 		if p.PersistentPreRunE != nil {

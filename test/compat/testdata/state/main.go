@@ -1,7 +1,8 @@
 // Command state is a user's program with stored state. The checks build it with each version of berth.
 //
-//	state rows                       see rows.go
-//	state wallet LISTEN PEER_LISTEN  see wallet.go
+//	state rows                                      see rows.go
+//	state wallet LISTEN PEER_LISTEN                 see wallet.go
+//	state ledger LISTEN PEER_LISTEN SHUTDOWN_DELAY  see ledger.go
 package main
 
 import (
@@ -23,7 +24,7 @@ type (
 )
 
 var (
-	commands = map[string]func(){"rows": printRows, "wallet": serveWallet}
+	commands = map[string]func(){"rows": printRows, "wallet": serveWallet, "ledger": serveLedgers}
 	db       = must(sql.Open("sqlite", "state.db?_pragma=synchronous(off)"))
 )
 
