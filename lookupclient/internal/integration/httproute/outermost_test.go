@@ -80,7 +80,9 @@ func TestOutermost_MissingCallFailsRequest(t *testing.T) {
 			ErrorLog: log.New(&logged, "", 0),
 			Handler:  http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler.ServeHTTP(masker{w}, r) }),
 		})
-		dropContext := func(w http.ResponseWriter, r *http.Request) { handler.ServeHTTP(w, r.WithContext(context.Background())) }
+		dropContext := func(w http.ResponseWriter, r *http.Request) {
+			handler.ServeHTTP(w, r.WithContext(context.Background()))
+		}
 		serveOn(t, network, "drops-context", &http.Server{Handler: withMasker(http.HandlerFunc(dropContext))})
 		for _, host := range []string{"shop", "drops-context"} {
 			got, err := read((&http.Client{Transport: transportOn(network, "user")}).Get("http://" + host + ":80/"))
