@@ -279,3 +279,6 @@ func (d Deactivation) Context() context.Context {
 	}
 	return d.ctx
 }
+
+// alwaysReady is a closed channel, so a receive from it never blocks.
+var alwaysReady = func() chan struct{} { c := make(chan struct{}); close(c); return c }()

@@ -9,6 +9,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/lookupclient/internal/reports"
+	"github.com/berth/berth/lookupclient/internal/ticks"
 	"github.com/berth/berth/placement"
 )
 
@@ -96,11 +97,11 @@ func (r *recencyList) expireIfUnused(a *Activation) {
 // second, to a multiple of that period on the wall clock. The releases of all members then share log
 // entries and invalidations. A wrong clock only loses that sharing.
 func (k *Kind) untilIdle(now time.Time, unused time.Duration) time.Duration {
-	left, period := k.IdleTimeout-unused, min(k.IdleTimeout/10, time.Second).Truncate(loopTick)
+	left, period := k.IdleTimeout-unused, min(k.IdleTimeout/10, time.Second).Truncate(ticks.Interval)
 	if period == 0 {
 		return left
 	}
-	return roundUp(now, left, period)
+	return ticks.RoundUp(now, left, period)
 }
 
 // untilExcess returns how long takeExcess would return nothing, unless an activation is added.
@@ -288,3 +289,7 @@ func (q *stopQueue) expireReservations() {
 		maps.DeleteFunc(q.reserved, func(_ *Activation, expiry time.Time) bool { return !now.Before(expiry) })
 	}
 }
+
+// stopsPerStep is how many activations the table stops before the member's loop handles other events again. A
+// member with millions of activations would otherwise stop renewing its lease.
+const stopsPerStep = 1000

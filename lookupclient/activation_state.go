@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/internal/reports"
+	"github.com/berth/berth/placement"
 )
 
 // activationState is a step in the life of an activation. This file has all transitions, and only
@@ -368,4 +369,36 @@ func (t *activationTable) recordAbandoned(a *Activation, callback string, timeou
 	t.host.tasks.Go(func() { // a slow logger must not hold up the lease
 		t.host.warnings.warn("activation did not stop in time", "", "identity", a.Identity.String(), "error", text)
 	})
+}
+
+// endIncarnation discards the state of the incarnation. Activations with a running callback become
+// orphans: this process does not activate their identities again until the callback returns.
+func (t *activationTable) endIncarnation(cause error) {
+	t.incarnation = nil
+	ended := t.activations
+	t.mu.Lock()
+	t.activations = map[placement.Identity]*Activation{}
+	t.mu.Unlock()
+	clear(t.deferred)
+	for _, a := range ended {
+		a.endSpan(cause)
+		t.orphan(a, cause)
+	}
+	for id := range t.waiters {
+		t.notifyWaiters(id, activationResult{err: cause})
+	}
+	t.reports.Clear()
+	t.held = 0
+}
+
+// mayStillRun reports whether a callback of the ended incarnation inc may still be acting. That is so while
+// the callback runs. It is also so for one lease, of length ttl, after the table has abandoned a callback,
+// which may rely on the lease that it has last read.
+func (t *activationTable) mayStillRun(inc placement.Incarnation, ttl time.Duration) bool {
+	for _, a := range t.orphans {
+		if a.scope.Lease.Incarnation() == inc {
+			return true
+		}
+	}
+	return time.Since(t.abandonedAt) < ttl
 }

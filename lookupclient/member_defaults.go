@@ -2,7 +2,6 @@ package lookupclient
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"time"
 )
@@ -54,27 +53,4 @@ func zeroIfNever(d time.Duration) time.Duration {
 		return 0
 	}
 	return d
-}
-
-// isSparedWhenIdle reports whether an activation of a stored kind has something in memory after all, which
-// the default IdleTimeout must not end. The caller holds a.mu, and no handler runs.
-func (a *Activation) isSparedWhenIdle() bool {
-	livesInMemory := a.Value != nil || a.gate.livesInMemory || a.gate.sockets > 0
-	return a.kind.hasDefaultIdleTimeout && livesInMemory
-}
-
-// markLivesInMemory exempts the activation from the default IdleTimeout for good.
-func (a *Activation) markLivesInMemory() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.gate.livesInMemory = true
-}
-
-// warnIfDroppedByDefault logs a call of Activation.Do or Check that comes after the default IdleTimeout. The member
-// cannot see a timer before it fires, and a timer has no caller to report its error to.
-func (a *Activation) warnIfDroppedByDefault() {
-	if cause := a.stopCause(); a.kind.hasDefaultIdleTimeout && errors.Is(cause, ErrIdle) {
-		const message = "work for an idle activation was dropped; use an alarm, or set Kind.IdleTimeout to lookupclient.Never"
-		a.host().warnings.callbackFailed(message, a.Identity, cause)
-	}
 }

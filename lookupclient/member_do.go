@@ -4,33 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"time"
 
-	"github.com/berth/berth/internal/safetext"
-	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
-
-// ErrBusy indicates that [Member.Do] did not start the handler, because the activation of a
-// [Kind.Serial] kind was busy with other requests, or a stopping one waits for the caller itself.
-var ErrBusy = errors.New("the activation is busy")
-
-// ErrDeadlock is the [ErrBusy] of a call that would wait for its own caller, because handlers of
-// serial kinds call each other in a cycle. One call of the cycle gets it, after about 250ms, and the
-// others continue once its caller has returned. A call is attributed to the handler whose context it
-// uses, except through [context.WithoutCancel]. If the cluster has no leader, the calls wait for
-// [Kind.QueueTimeout] instead.
-var ErrDeadlock = fmt.Errorf("%w: identities call each other in a cycle", ErrBusy)
-
-// PanicError is a panic that the member recovered from a handler or from a callback of a [Kind].
-type PanicError struct {
-	// Value is the argument of panic, and Stack is the goroutine's stack at that moment.
-	Value any
-	Stack []byte
-}
-
-func (e *PanicError) Error() string { return safetext.Line(fmt.Sprintf("panic: %v", e.Value)) }
 
 // Do runs handler inside the activation of id, on the caller's goroutine, and returns its error.
 // epoch is the [Placement.Epoch] that the requester sent; zero matches any epoch.
@@ -95,122 +72,6 @@ func (m *Member) Subscribe(
 		return err
 	}
 	return a.serve(newRequest(ctx, a, modeSubscriber), handler)
-}
-
-// Do runs handler like a request of [Member.Do] for this activation, and returns the same errors.
-// It takes a turn if the kind is [Kind.Serial], and a graceful stop waits for it. Use it for work
-// that starts inside the process: a timer, [Kind.Run], or a message of a subscriber's stream. It
-// does not restart [Kind.IdleTimeout].
-//
-// Do waits until the cluster has confirmed the activation, so [Kind.Activate] must not wait for it.
-// Once the activation has begun to stop, the error wraps [ErrGone]. A graceful stop cancels a
-// subscriber's context, but not that of a handler which the subscriber has already started with it.
-//
-// A subscriber whose client has gone may pass its canceled context to clean up. That call still
-// waits for its turn, for up to [Kind.QueueTimeout], even if the queue is full.
-func (a *Activation) Do(ctx context.Context, handler func(ctx context.Context, a *Activation) error) error {
-	if err := a.awaitConfirmation(ctx); err != nil {
-		return err
-	}
-	if ctx.Value(subscriberKey{a}) != nil && ctx.Err() == nil {
-		var release func()
-		ctx, release = a.outlastStop(ctx)
-		defer release()
-	}
-	a.warnIfDroppedByDefault()
-	return a.serve(newRequest(ctx, a, modeInternal), handler)
-}
-
-// outlastStop returns a context like parent, except that it ignores a cancellation once a has begun
-// to stop. It keeps the deadline.
-func (a *Activation) outlastStop(parent context.Context) (_ context.Context, release func()) {
-	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
-	cancelTimer := func() {}
-	if deadline, ok := parent.Deadline(); ok {
-		ctx, cancelTimer = context.WithDeadline(ctx, deadline)
-	}
-	stopWatch := context.AfterFunc(parent, func() {
-		if a.stopCause() == nil && parent.Err() != context.DeadlineExceeded {
-			cancel(context.Cause(parent))
-		}
-	})
-	return ctx, func() {
-		stopWatch()
-		cancelTimer()
-		cancel(nil)
-	}
-}
-
-// serve runs handler once the activation has admitted r.
-func (a *Activation) serve(r *request, handler func(ctx context.Context, a *Activation) error) (err error) {
-	ctx, mode := r.Parent, r.mode
-	defer r.Close()
-	timer := a.kind.metrics.timeRequest(mode)
-	err = a.admit(r)
-	timer.admitted(ctx, err)
-	if err != nil {
-		return err
-	}
-	defer a.finish(r)
-	if saves := a.kind.saves; saves != nil && mode != modeSubscriber { // a stop cancels a subscriber
-		defer saves.recordHandler(time.Now())
-	}
-	transfer, _ := ctx.(routing.Transfer)
-	r.timeout = startTransferTimer(r, transfer)
-	defer r.timeout.stop()
-	defer func() {
-		x := recover()
-		if x != nil {
-			err = a.crash(x)
-		}
-		timer.finished(ctx, err, x != nil)
-	}()
-	if err = handler(r, a); err != nil && (errors.Is(err, ErrGone) || errors.Is(err, ErrBusy)) {
-		return handlerError{err}
-	}
-	if err == nil && !a.served.Load() {
-		a.served.Store(true)
-	}
-	return err
-}
-
-// crash stops the activation after a callback has panicked with value. The deferred function that
-// recovered the panic must call it, so that the stack is still that of the panic.
-func (a *Activation) crash(value any) error {
-	stack := debug.Stack()
-	err := &PanicError{Value: value, Stack: stack}
-	a.stopAsCrash(err)
-	a.host().logPanic(a.Identity, err, stack)
-	return err
-}
-
-// stopAsCrash stops the activation for a cause that satisfies isCrash.
-func (a *Activation) stopAsCrash(err error) {
-	text := err.Error()
-	a.failure.CompareAndSwap(nil, &text)
-	a.requestStop(err)
-	a.closeGate(err) // requestStop does nothing once the lease has expired
-	if !isPanic(*a.closed.Load()) {
-		a.closed.Store(&err) // Deactivate must learn of a crash during a stop
-	}
-}
-
-// isCrash reports whether the cause of a stop may have left a change half made.
-func isCrash(cause error) bool { return isPanic(cause) || errors.Is(cause, ErrHandlerTimeout) }
-
-func isPanic(cause error) bool {
-	_, ok := cause.(*PanicError)
-	return ok
-}
-
-// handlerError is the error of a handler that ran. It matches everything that err matches, except
-// for the errors that invite a retry.
-type handlerError struct{ err error }
-
-func (e handlerError) Error() string      { return e.err.Error() }
-func (e handlerError) As(target any) bool { return errors.As(e.err, target) }
-func (e handlerError) Is(target error) bool {
-	return target != ErrGone && target != ErrBusy && errors.Is(e.err, target)
 }
 
 // ownerLookupTimeout limits the lookup for a request that finds no activation. The requester
@@ -323,20 +184,6 @@ func (m *Member) awaitConfirmation(ctx context.Context, a *Activation, epoch pla
 	return a, nil
 }
 
-// awaitConfirmation waits until a is confirmed or is stopping.
-func (a *Activation) awaitConfirmation(ctx context.Context) error {
-	if a.owner.Load() {
-		return nil
-	}
-	select {
-	case <-a.confirmation():
-	case <-a.scope.Context().Done():
-	case <-ctx.Done():
-		return goneError(a.host().name, a.Identity, context.Cause(ctx))
-	}
-	return nil
-}
-
 // notActiveError is formatted only on demand, because a router gets one for each request that it forwards.
 type notActiveError struct {
 	id     placement.Identity
@@ -348,11 +195,6 @@ func (e *notActiveError) Error() string {
 }
 
 func (e *notActiveError) Unwrap() error { return ErrGone }
-
-// goneError returns the error of a request that a member cannot serve.
-func goneError(member placement.MemberID, id placement.Identity, cause error) error {
-	return fmt.Errorf("%w: %v on %s: %w", ErrGone, id, member, cause)
-}
 
 func (m *Member) wrongEpoch(id placement.Identity, actual, requested placement.Epoch) error {
 	return fmt.Errorf("%w: %v is active on %s under epoch %d, not %d", ErrGone, id, m.config.Name, actual, requested)

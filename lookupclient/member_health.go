@@ -6,11 +6,9 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/lookupclient/internal/reports"
 	"github.com/berth/berth/placement"
 )
 
@@ -24,22 +22,6 @@ func (c checkedMember) CountCheck(err error)     { c.m.client.metrics.checked(c.
 
 func (c checkedMember) SetAdmission(admit func(healthcheck.Placement) error) {
 	c.m.post(func() { c.m.table.admit = admit })
-}
-
-// failIfSick fails a new activation of a sick member, and reports whether it did. The failure does
-// not wait in the kind's queue, whose calls of Kind.Activate may all hang.
-func (t *activationTable) failIfSick(p reports.Key, kind *hostedKind) bool {
-	if t.admit == nil {
-		return false
-	}
-	err := t.admit(healthcheck.Placement{Identity: p.Identity, Epoch: p.Epoch})
-	if err == nil {
-		return false
-	}
-	t.notifyWaiters(p.Identity, activationResult{err: err})
-	kind.metrics.failed()
-	t.endEpoch(p, reports.Failed, err.Error())
-	return true
 }
 
 // kindSettings returns the cluster's settings of the kinds that m hosts.
@@ -123,20 +105,6 @@ func (c checkedMember) activationsByKind() map[string][]healthcheck.Activation {
 	return byKind
 }
 
-// lastUse returns when a was last in use, or the zero time if its kind does not record that.
-func (a *Activation) lastUse() time.Time {
-	if a.Kept() || a.hasRequests() {
-		return time.Now()
-	}
-	entry := a.recency.Load()
-	if entry == nil {
-		return time.Time{}
-	}
-	a.kind.recent.mu.Lock()
-	defer a.kind.recent.mu.Unlock()
-	return entry.Value.(*recency).at
-}
-
 func (c checkedMember) AwaitSuccessor(ctx context.Context, p healthcheck.Placement) error {
 	next, err := c.m.client.ResolveAfter(ctx, p.Identity, p.Epoch)
 	switch {
@@ -146,25 +114,4 @@ func (c checkedMember) AwaitSuccessor(ctx context.Context, p healthcheck.Placeme
 		return errors.New("the identity was placed on the same member again")
 	}
 	return err
-}
-
-// checkedActivation implements [healthcheck.Activation].
-type checkedActivation struct {
-	a       *Activation
-	lastUse time.Time
-}
-
-func (c *checkedActivation) Placement() healthcheck.Placement {
-	return healthcheck.Placement{Identity: c.a.Identity, Epoch: c.a.Epoch}
-}
-
-func (c *checkedActivation) HasStopped() bool { return c.a.state() == stateStopped }
-
-func (c *checkedActivation) Release() {
-	t := c.a.kind.table
-	t.host.post(func() {
-		if c.a.state() == stateActive {
-			t.scheduleStop(c.a, ErrStopRequested) // to the application, this is a move
-		}
-	})
 }

@@ -20,10 +20,6 @@ func (x *leaveOp) enqueue(list []*Activation, now time.Duration) {
 	x.rateStart, x.stopped = now, 0
 }
 
-// stopsPerStep is how many activations Leave stops before the loop handles other events again, so
-// that a member with millions of activations keeps renewing its lease.
-const stopsPerStep = 1000
-
 // stopSome stops as many activations as LeaveRate allows by now. The cluster knows the rate too,
 // and sends its own stop orders within it. Each activation counts once, whichever side stops it
 // first.

@@ -5,18 +5,20 @@ import (
 	"time"
 )
 
-// This file estimates how long the saves will take that a hand-over postpones. Kind.Deactivate may save
-// only while the lease lasts, and the servers can go away at any moment.
+// This file estimates how long the activations would need to save their state, if the member stopped them all
+// now. A hand-over postpones those saves. But Kind.Deactivate may save only while the lease lasts, and the
+// servers that renew the lease can fail at any moment. So the member ends a hand-over if the estimate gets
+// too long.
 
-// saveTimes measures what a kind's activations need in order to save: their running handlers must
-// return, and then Kind.Deactivate. It is safe for concurrent use.
+// saveTimes measures the two steps that an activation of one kind needs in order to save: its running
+// handlers must return, and then Kind.Deactivate must run. It is safe for concurrent use.
 type saveTimes struct {
 	longestHandler, longestSave recentMaximum
 
 	mu        sync.Mutex
-	remaining int // activations that have yet to save; zero or less until the hand-over begins
-	calls     int // of Deactivate, since then
-	took      time.Duration
+	remaining int           // activations that have yet to save; zero or less until the hand-over begins
+	calls     int           // calls of Deactivate since the hand-over began
+	took      time.Duration // the total duration of those calls
 }
 
 func (s *saveTimes) recordHandler(began time.Time) { s.longestHandler.add(time.Since(began)) }
@@ -38,10 +40,11 @@ func (s *saveTimes) begin(activations int) {
 	s.remaining, s.calls, s.took = activations, 0, 0
 }
 
-// estimate returns the time until the last save, if the stops began now and were spread over paced.
+// estimate returns the time until the last save would finish, if the stops began now. slots is how many calls
+// of Deactivate run concurrently, and paced is the time over which LeaveRate spreads the stops.
 //
-// 1,000 saves of 20ms in 64 slots need 16 rounds, or 320ms. The last one may be the slowest, and may
-// first wait for the slowest handler.
+// For example, 1,000 saves of 20ms in 64 slots need 16 rounds, so the last save begins after 300ms. That save
+// may be the slowest one, and may first have to wait for the slowest handler.
 func (s *saveTimes) estimate(slots int, paced time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,8 +52,8 @@ func (s *saveTimes) estimate(slots int, paced time.Duration) time.Duration {
 		return 0
 	}
 	mean := s.took / time.Duration(max(1, s.calls))
-	rounds := time.Duration(ceilDiv(s.remaining, slots))
-	lastBegins := max((rounds-1)*mean, paced)
+	earlierRounds := time.Duration((s.remaining - 1) / slots)
+	lastBegins := max(earlierRounds*mean, paced)
 	return lastBegins + s.longestHandler.get() + max(mean, s.longestSave.get())
 }
 
@@ -77,8 +80,9 @@ func (t *activationTable) countUnsaved() bool {
 	return len(counts) > 0
 }
 
-// estimateSaves returns how long Leave would need until the last save, or zero if nothing has to save.
-// Kinds save side by side. The estimate is half as much again, because a database is slower under the full load.
+// estimateSaves returns how long Leave would need until the last save, or zero if no activation has to save.
+// paced is the time over which LeaveRate would spread the stops. Kinds save concurrently, so the slowest kind
+// decides. The estimate adds 50%, because a database is slower when all activations save together.
 func (t *activationTable) estimateSaves(leaveRate uint32) time.Duration {
 	paced := pacing(t.counts().activations, leaveRate)
 	var longest time.Duration
@@ -91,9 +95,11 @@ func (t *activationTable) estimateSaves(leaveRate uint32) time.Duration {
 }
 
 const (
-	// A recentMaximum forgets a duration after one or two periods, so that an old incident prevents no hand-over.
+	// maximumPeriod is the period of a recentMaximum, which discards a duration after one or two periods.
+	// Otherwise one old incident would prevent every later hand-over.
 	maximumPeriod = 10 * time.Minute
-	// negligibleDuration keeps most requests from taking the mutex of a recentMaximum.
+	// negligibleDuration is the duration below which a recentMaximum records nothing. Most requests are
+	// faster, and so do not take its mutex.
 	negligibleDuration = 50 * time.Millisecond
 )
 

@@ -1,0 +1,44 @@
+package lookupclient
+
+import (
+	"cmp"
+	"sync/atomic"
+	"time"
+
+	"github.com/berth/berth/lookupclient/internal/workpool"
+)
+
+// hostedKind is a Kind with its defaults applied, and the state that its activations share.
+type hostedKind struct {
+	Kind
+	table  *activationTable
+	pool   workpool.Pool  // runs the calls of Activate
+	starts activationList // calls of Activate that the leader has yet to learn of
+	recent recencyList    // activations that may become idle or be evicted
+	unused unusedQueue    // placements without an activation
+	stops  stopQueue      // limits the calls of Deactivate
+	saves  *saveTimes     // nil without MemberConfig.HandOver or Deactivate
+
+	stoppedOnLoad       recentStops // only the member's loop uses it
+	warnedOfAlarmOnLoad atomic.Bool // that warning is logged once for each kind
+	stateKind           *stateKind  // for the kind's State, if it has one
+
+	metrics *kindMetrics // nil without Config.MeterProvider
+}
+
+func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
+	k.MaxActivating = cmp.Or(k.MaxActivating, MaxConcurrentActivations)
+	k.MaxQueued = cmp.Or(k.MaxQueued, defaultMaxQueued)
+	k.QueueTimeout = cmp.Or(k.QueueTimeout, defaultQueueTimeout)
+	k.AlarmTimeout = cmp.Or(k.AlarmTimeout, defaultAlarmTimeout)
+	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
+	k.DeactivateTimeout = cmp.Or(k.DeactivateTimeout, k.StopTimeout)
+	return &hostedKind{
+		Kind:  k,
+		table: t,
+		pool:  workpool.Pool{Kind: name, Limit: k.MaxActivating, Workers: t.host.tasks},
+		stops: stopQueue{reserved: map[*Activation]time.Time{}},
+
+		stateKind: newStateKind(k, t.host),
+	}
+}

@@ -1,0 +1,127 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/metric"
+
+	"github.com/berth/berth/internal/jobs"
+)
+
+// kindMetrics records the metrics of one kind on one member. A nil *kindMetrics records nothing.
+type kindMetrics struct {
+	activations, subscribers metric.Int64UpDownCounter
+	starts, stops, attempts  metric.Int64Counter
+	queue, handlers          metric.Float64Histogram
+
+	member, kind attribute.KeyValue
+	plain        metric.MeasurementOption            // the member and the kind
+	outcomes     map[string]metric.MeasurementOption // the member, the kind and an outcome; read-only
+}
+
+// failed records that Kind.Activate has failed.
+func (k *kindMetrics) failed() {
+	if k != nil {
+		k.starts.Add(context.Background(), 1, k.outcomes["error"])
+	}
+}
+
+// confirmed records that the cluster has confirmed an activation.
+func (k *kindMetrics) confirmed(a *Activation) {
+	if k != nil {
+		k.starts.Add(context.Background(), 1, k.outcomes["ok"])
+		k.activations.Add(context.Background(), 1, k.plain)
+	}
+}
+
+// stopped records that an activation has stopped. An activation that was never confirmed has not been counted
+// as started, so its stop is not counted either.
+func (k *kindMetrics) stopped(a *Activation) {
+	if k != nil && a.wasConfirmed() {
+		k.activations.Add(context.Background(), -1, k.plain)
+		k.stops.Add(context.Background(), 1, withAttributes(k.member, k.kind, attrCause.String(stopLabel(a))))
+	}
+}
+
+// attempted records the end of an attempt of a job or a message.
+func (k *kindMetrics) attempted(a jobs.Attempt) {
+	if k != nil {
+		name, result := attribute.String("name", a.Name), attribute.String("result", string(a.Result))
+		k.attempts.Add(context.Background(), 1, withAttributes(k.kind, name, result))
+	}
+}
+
+// stopLabel returns the value of the attribute "cause" for an activation that has stopped.
+func stopLabel(a *Activation) string {
+	switch cause := a.stopCause(); {
+	case a.failure.Load() != nil:
+		return "crashed"
+	case errors.Is(cause, ErrStopped): // it also matches ErrStopRequested
+		return "stopped"
+	case errors.Is(cause, ErrStopRequested):
+		return "requested"
+	case errors.Is(cause, ErrLeaving):
+		return "leaving"
+	case errors.Is(cause, ErrIdle):
+		return "idle"
+	case errors.Is(cause, ErrEvicted):
+		return "evicted"
+	case errors.Is(cause, ErrLeaseLost):
+		return "lease_lost"
+	case errors.Is(cause, ErrNotOwner):
+		return "not_owner"
+	}
+	return "closed"
+}
+
+// requestTimer measures one request. The zero value records nothing, and does not read the clock.
+type requestTimer struct {
+	metrics    *kindMetrics
+	subscriber bool
+	since      time.Time // when the request arrived, or its handler started
+}
+
+// timeRequest starts the timer for a request that has just arrived.
+func (k *kindMetrics) timeRequest(mode requestMode) requestTimer {
+	if k == nil {
+		return requestTimer{}
+	}
+	return requestTimer{metrics: k, subscriber: mode == modeSubscriber, since: time.Now()}
+}
+
+// admitted records the end of the wait, with the error of Activation.admit.
+func (t *requestTimer) admitted(ctx context.Context, err error) {
+	k := t.metrics
+	if k == nil {
+		return
+	}
+	outcome, now := "ok", time.Now()
+	if errors.Is(err, ErrBusy) {
+		outcome = "busy"
+	} else if err != nil {
+		outcome = "gone"
+	}
+	k.queue.Record(ctx, now.Sub(t.since).Seconds(), k.outcomes[outcome])
+	t.since = now
+	if t.subscriber && err == nil {
+		k.subscribers.Add(ctx, 1, k.plain)
+	}
+}
+
+// finished records the end of the handler, with the error of Activation.serve.
+func (t *requestTimer) finished(ctx context.Context, err error, panicked bool) {
+	switch k := t.metrics; {
+	case k == nil:
+	case t.subscriber:
+		k.subscribers.Add(ctx, -1, k.plain)
+	case panicked:
+		k.handlers.Record(ctx, time.Since(t.since).Seconds(), k.outcomes["panic"])
+	case err != nil:
+		k.handlers.Record(ctx, time.Since(t.since).Seconds(), k.outcomes["error"])
+	default:
+		k.handlers.Record(ctx, time.Since(t.since).Seconds(), k.outcomes["ok"])
+	}
+}
