@@ -57,7 +57,7 @@ func (a *Activation) EndAlarm(ctx context.Context) error {
 		return nil // it has no alarm
 	}
 	if err == nil {
-		_, err = a.host().alarms.set(ctx, a, 0, version)
+		_, err = a.kind.table.alarms.set(ctx, a, 0, version)
 	}
 	return err
 }
@@ -67,7 +67,7 @@ func (a *Activation) limitAlarmWait(ctx context.Context) (context.Context, conte
 	if !a.kind.Serial || !a.hasRequests() { // the caller holds no turn
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, max(a.host().callTimeout, a.kind.QueueTimeout/2))
+	return context.WithTimeout(ctx, max(a.host().client.callTimeout, a.kind.QueueTimeout/2))
 }
 
 // setAlarm implements WakeBy. It returns the alarm's new version, or zero if it has made no call.
@@ -95,7 +95,7 @@ func (a *Activation) setAlarm(ctx context.Context, t time.Time) (version uint64,
 	if a.alarmBound.Covers(atMs) {
 		return 0, nil
 	}
-	return a.host().alarms.set(ctx, a, atMs, 0)
+	return a.kind.table.alarms.set(ctx, a, atMs, 0)
 }
 
 func (a *Activation) alarmError(reason apiv1.Reason, cause error) *Error {

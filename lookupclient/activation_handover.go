@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -43,37 +44,64 @@ func (a *Activation) isBusy(now time.Duration) bool {
 	return hasSubscriber || usedTwice
 }
 
-// chooseActivations returns what a hand-over stops, or nil if no activation is busy.
+// beginHandOver returns the activations that a hand-over stops, in order, or nil if no activation is busy. It
+// also starts to measure the saves for estimateSaves.
 //
-// The list starts with samples, busy or not, that fill the slots of each kind's Deactivate. The first
-// saves therefore run as they would without the setting, and show whether the others can wait.
-func chooseActivations(t *activationTable, now time.Duration) (list []waveEntry, samples int) {
-	var first, rest []waveEntry
-	sampled, anyBusy := map[*hostedKind]int{}, false
+// The list starts with a number of samples, busy or not, that fill the slots of each kind's Deactivate. The
+// first saves therefore run as they would without a hand-over, and show whether the other saves can wait.
+// Only the identities of the activations in isBusy are worth placing on another member.
+func (t *activationTable) beginHandOver() (list []*Activation, samples int, isBusy map[*Activation]bool) {
+	now := t.host.now()
+	var first, rest []*Activation
+	sampled, isBusy := map[*hostedKind]int{}, map[*Activation]bool{}
 	for _, a := range t.activations {
 		if a.state() != stateActive || a.stopRequested {
 			continue
 		}
-		e := waveEntry{a, !a.Kept() && a.isBusy(now)} // the leader places always-on identities by itself
-		anyBusy = anyBusy || e.isBusy
+		if !a.Kept() && a.isBusy(now) { // the leader places always-on identities by itself
+			isBusy[a] = true
+		}
 		if a.kind.Deactivate != nil && sampled[a.kind] < a.kind.MaxActivating && !a.hasRequests() {
 			sampled[a.kind]++
-			first = append(first, e)
-		} else if e.isBusy {
-			rest = append(rest, e)
+			first = append(first, a)
+		} else if isBusy[a] {
+			rest = append(rest, a)
 		}
 	}
-	if !anyBusy {
-		return nil, 0
+	t.countUnsaved()
+	if len(isBusy) == 0 {
+		return nil, 0, nil
 	}
-	return append(first, rest...), len(first)
+	return append(first, rest...), len(first), isBusy
 }
 
 // kindsInUse returns the kinds that have an activation.
-func kindsInUse(t *activationTable) map[string]bool {
+func (t *activationTable) kindsInUse() map[string]bool {
 	inUse := map[string]bool{}
 	for _, a := range t.activations {
 		inUse[a.Identity.Kind] = true
 	}
 	return inUse
+}
+
+// isSaving reports whether one of the activations, which were all asked to stop, has not stopped yet. Unless
+// awaitsHandlers is set, it ignores an activation that still has a handler running.
+func (t *activationTable) isSaving(list []*Activation, awaitsHandlers bool) bool {
+	return slices.ContainsFunc(list, func(a *Activation) bool {
+		return t.isCurrent(a) && (awaitsHandlers || !a.hasRequests())
+	})
+}
+
+// released returns those of the activations that have stopped. ok is false while the cluster has yet to
+// acknowledge the release of one of them.
+func (t *activationTable) released(list []*Activation) (stopped []*Activation, ok bool) {
+	if slices.ContainsFunc(list, func(a *Activation) bool { return t.reports.Has(keyOf(a)) }) {
+		return nil, false
+	}
+	for _, a := range list {
+		if a.state() == stateStopped {
+			stopped = append(stopped, a)
+		}
+	}
+	return stopped, true
 }

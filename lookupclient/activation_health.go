@@ -1,6 +1,8 @@
 package lookupclient
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/berth/berth/internal/healthcheck"
@@ -9,6 +11,11 @@ import (
 
 // This file is the table's part of a service's health check. A member whose check fails is sick: it rejects
 // new activations, and releases the ones that it has. Package healthcheck decides when.
+
+// setAdmission makes the table call admit before it starts an activation. Any goroutine may call setAdmission.
+func (t *activationTable) setAdmission(admit func(healthcheck.Placement) error) {
+	t.host.post(func() { t.admit = admit })
+}
 
 // failIfSick reports a new activation as failed if the member is sick, and returns whether it did. The check
 // comes before the kind's queue, because on a sick member all running calls of Kind.Activate may hang.
@@ -24,6 +31,28 @@ func (t *activationTable) failIfSick(p reports.Key, kind *hostedKind) bool {
 	kind.metrics.failed()
 	t.endEpoch(p, reports.Failed, err.Error())
 	return true
+}
+
+// activeByKind returns the activations that admit requests, the most recently used first. Any goroutine may
+// call it.
+func (t *activationTable) activeByKind() map[string][]healthcheck.Activation {
+	t.mu.RLock()
+	all := slices.Collect(maps.Values(t.activations))
+	t.mu.RUnlock()
+
+	var active []*checkedActivation
+	for _, a := range all {
+		if a.state() == stateActive && a.stopCause() == nil {
+			active = append(active, &checkedActivation{a, a.lastUse()})
+		}
+	}
+	slices.SortFunc(active, func(x, y *checkedActivation) int { return y.lastUse.Compare(x.lastUse) })
+	byKind := map[string][]healthcheck.Activation{}
+	for _, x := range active {
+		kind := x.a.Identity.Kind
+		byKind[kind] = append(byKind[kind], x)
+	}
+	return byKind
 }
 
 // lastUse returns when the activation was last in use. It returns the zero time if the kind has neither an

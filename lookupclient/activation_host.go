@@ -4,59 +4,60 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/deadlock"
 	"github.com/berth/berth/placement"
 )
 
-// activationHost is all that activations and their table need of their member and its client. It
-// never changes, and any goroutine may use it unless noted otherwise.
+// hostingMember is all that activations and their table call of their [Member].
+type hostingMember interface {
+	// State is [Member.State]. Any goroutine may call it.
+	State() MemberState
+	// post runs a function on the member's loop, unless the member has stopped. Any goroutine may call it.
+	post(func())
+	// send sends a message to the leader, or drops the message if the member has no stream. Only the member's
+	// loop may call it.
+	send(*apiv1.FromMember)
+}
+
+// activationHost is the environment that the activations of one member share. It never changes, and any
+// goroutine may use it.
 type activationHost struct {
-	name        placement.MemberID
-	ctx         context.Context      // canceled when the member begins to stop
-	now         func() time.Duration // the member's clock
-	tasks       *sync.WaitGroup      // the goroutines that Member.Close waits for
-	post        func(func())         // runs a function on the member's loop
-	isConnected func() bool          // the member has a stream to the leader
-	endedEpochs *atomic.Uint64       // see leaderLookup
+	hostingMember
+	config *MemberConfig // with its defaults
+	client *memberClient
+	ctx    context.Context // canceled when the member begins to stop
+	tasks  *sync.WaitGroup // the goroutines that Member.Close waits for
 
-	alarms      alarmSetter
-	jobs        *memberJobs // nil if no kind has jobs
-	deadlocks   *deadlock.Reporter
-	callTimeout time.Duration // Config.Timeout
+	jobs      *hostedJobs // nil if no kind has jobs
+	deadlocks *deadlock.Reporter
 
+	// These are short forms of fields of config and client.
+	name     placement.MemberID
+	now      func() time.Duration // the member's clock
 	warnings *warnings
-	tracing  *tracing            // nil without Config.TracerProvider
 	logger   func() *slog.Logger // for records that must not be discarded
 }
 
-// alarmSetter is the part of [memberAlarms] that activations use.
-type alarmSetter interface {
-	set(ctx context.Context, a *Activation, atMs int64, ends uint64) (version uint64, err error)
-	hasCall(a *Activation) bool // only on the member's loop
-}
-
-// newActivationHost returns the host for the activations of m.
-func newActivationHost(m *Member, alarms alarmSetter) *activationHost {
+func newActivationHost(ctx context.Context, member hostingMember, config *MemberConfig, client *memberClient, tasks *sync.WaitGroup) *activationHost {
 	return &activationHost{
-		name:        m.config.Name,
-		ctx:         m.ctx,
-		now:         m.config.Now,
-		tasks:       &m.tasks,
-		post:        m.post,
-		isConnected: func() bool { return m.State().Server != "" },
-		endedEpochs: &m.endedEpochs,
-		alarms:      alarms,
-		jobs:        m.jobs,
-		deadlocks:   m.deadlocks,
-		callTimeout: m.client.callTimeout,
-		warnings:    m.client.warnings,
-		tracing:     m.client.tracing,
-		logger:      m.client.loggerOrDefault,
+		hostingMember: member,
+		config:        config,
+		client:        client,
+		ctx:           ctx,
+		tasks:         tasks,
+		deadlocks:     deadlock.NewReporter(ctx, client.members),
+		name:          config.Name,
+		now:           config.Now,
+		warnings:      client.warnings,
+		logger:        client.loggerOrDefault,
 	}
 }
+
+// isConnected reports whether the member has a stream to the leader.
+func (h *activationHost) isConnected() bool { return h.State().Server != "" }
 
 func (a *Activation) host() *activationHost { return a.kind.table.host }
 

@@ -1,14 +1,13 @@
 package lookupclient
 
 import (
-	"cmp"
 	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/lookupclient/internal/workpool"
 )
 
-// hostedKind is a Kind with its defaults applied, and the state that its activations share.
+// hostedKind is a Kind with its defaults, and the state that the kind's activations on one member share.
 type hostedKind struct {
 	Kind
 	table  *activationTable
@@ -27,12 +26,6 @@ type hostedKind struct {
 }
 
 func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
-	k.MaxActivating = cmp.Or(k.MaxActivating, MaxConcurrentActivations)
-	k.MaxQueued = cmp.Or(k.MaxQueued, defaultMaxQueued)
-	k.QueueTimeout = cmp.Or(k.QueueTimeout, defaultQueueTimeout)
-	k.AlarmTimeout = cmp.Or(k.AlarmTimeout, defaultAlarmTimeout)
-	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
-	k.DeactivateTimeout = cmp.Or(k.DeactivateTimeout, k.StopTimeout)
 	return &hostedKind{
 		Kind:  k,
 		table: t,

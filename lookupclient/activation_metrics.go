@@ -22,6 +22,47 @@ type kindMetrics struct {
 	outcomes     map[string]metric.MeasurementOption // the member, the kind and an outcome; read-only
 }
 
+// createMetrics creates the metrics of the table's kinds, if the client has a Config.MeterProvider. No
+// activation may exist yet.
+func (t *activationTable) createMetrics() error {
+	metrics := t.host.client.metrics
+	if metrics == nil {
+		return nil
+	}
+	b := &instruments{meter: metrics.meter}
+	shared := kindMetrics{
+		activations: b.upDownCounter("berth.member.activations", "{activation}",
+			"Activations that are confirmed and have not finished stopping. Attributes: member, kind."),
+		subscribers: b.upDownCounter("berth.member.subscribers", "{subscriber}",
+			"Running handlers of Member.Subscribe. Attributes: member, kind."),
+		starts: b.counter("berth.member.starts", "{activation}",
+			"Activations that were confirmed, or whose Activate failed. "+
+				"Attributes: member, kind, outcome (ok or error)."),
+		stops: b.counter("berth.member.stops", "{activation}",
+			"Confirmed activations that have stopped. Attributes: member, kind, "+
+				"cause (requested, leaving, idle, evicted, stopped, crashed, lease_lost, not_owner or closed)."),
+		attempts: b.counter("berth.member.job.attempts", "{attempt}",
+			"Attempts to run a job or to deliver a message. "+
+				"Attributes: kind, name, result (done, aborted, failed, waiting or stuck)."),
+		queue: b.durations("berth.member.queue.duration",
+			"Time that a request waited for its activation to admit or reject it. "+
+				"Attributes: member, kind, outcome (ok, busy or gone)."),
+		handlers: b.durations("berth.member.handler.duration",
+			"Duration of handlers, except subscribers. Attributes: member, kind, outcome (ok, error or panic)."),
+		member: attrMember.String(string(t.host.name)),
+	}
+	for name, hosted := range t.kinds {
+		k := shared
+		k.kind, k.outcomes = attrKind.String(name), map[string]metric.MeasurementOption{}
+		k.plain = withAttributes(k.member, k.kind)
+		for _, outcome := range []string{"ok", "error", "panic", "busy", "gone"} {
+			k.outcomes[outcome] = withAttributes(k.member, k.kind, attrOutcome.String(outcome))
+		}
+		hosted.metrics = &k
+	}
+	return b.err
+}
+
 // failed records that Kind.Activate has failed.
 func (k *kindMetrics) failed() {
 	if k != nil {

@@ -66,8 +66,8 @@ func (t *activationTable) measureSaves() {
 	}
 }
 
-// countUnsaved tells each measured kind how many activations it has, and reports whether there are any.
-func (t *activationTable) countUnsaved() bool {
+// countUnsaved records, for each measured kind, how many activations have yet to save.
+func (t *activationTable) countUnsaved() {
 	counts := map[*saveTimes]int{}
 	for _, a := range t.activations {
 		if a.kind.saves != nil {
@@ -77,14 +77,12 @@ func (t *activationTable) countUnsaved() bool {
 	for saves, n := range counts {
 		saves.begin(n)
 	}
-	return len(counts) > 0
 }
 
 // estimateSaves returns how long Leave would need until the last save, or zero if no activation has to save.
 // paced is the time over which LeaveRate would spread the stops. Kinds save concurrently, so the slowest kind
 // decides. The estimate adds 50%, because a database is slower when all activations save together.
-func (t *activationTable) estimateSaves(leaveRate uint32) time.Duration {
-	paced := pacing(t.counts().activations, leaveRate)
+func (t *activationTable) estimateSaves(paced time.Duration) time.Duration {
 	var longest time.Duration
 	for _, k := range t.kinds {
 		if k.saves != nil {

@@ -96,6 +96,19 @@ func (a *Activation) awaitConfirmation(ctx context.Context) error {
 	return nil
 }
 
+// serveCall runs the handler of a call of [Member.Do].
+func (a *Activation) serveCall(ctx context.Context, handler func(ctx context.Context, a *Activation) error) error {
+	if host := a.host(); host.config.HandOver != 0 {
+		a.uses.add(host.now())
+	}
+	return a.serve(newRequest(ctx, a, modeCall), handler)
+}
+
+// serveSubscriber runs the handler of a call of [Member.Subscribe].
+func (a *Activation) serveSubscriber(ctx context.Context, handler func(ctx context.Context, a *Activation) error) error {
+	return a.serve(newRequest(ctx, a, modeSubscriber), handler)
+}
+
 // serve waits until the activation admits the request r, and then calls handler with r as its context. It
 // returns the reason for a rejection, the handler's error, or a [*PanicError].
 func (a *Activation) serve(r *request, handler func(ctx context.Context, a *Activation) error) (err error) {

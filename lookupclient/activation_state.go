@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/internal/reports"
+	"github.com/berth/berth/lookupclient/internal/ticks"
 	"github.com/berth/berth/placement"
 )
 
@@ -374,7 +375,11 @@ func (t *activationTable) recordAbandoned(a *Activation, callback string, timeou
 // endIncarnation discards the state of the incarnation. Activations with a running callback become
 // orphans: this process does not activate their identities again until the callback returns.
 func (t *activationTable) endIncarnation(cause error) {
+	if t.host.ctx.Err() != nil {
+		clear(t.waiters) // they also wait for that context, and then return ErrClosed
+	}
 	t.incarnation = nil
+	t.drain.queue, t.unverified = nil, nil
 	ended := t.activations
 	t.mu.Lock()
 	t.activations = map[placement.Identity]*Activation{}
@@ -401,4 +406,18 @@ func (t *activationTable) mayStillRun(inc placement.Incarnation, ttl time.Durati
 		}
 	}
 	return time.Since(t.abandonedAt) < ttl
+}
+
+// awaitOrphans takes the place of the loop of a closed member. It runs the functions that are posted to events,
+// and enforces Kind.StopTimeout, until all activations have stopped.
+func (t *activationTable) awaitOrphans(events <-chan func()) {
+	tick := time.Tick(ticks.Interval)
+	for t.hasOrphans() {
+		select {
+		case f := <-events:
+			f()
+		case <-tick:
+			t.checkStopWaits()
+		}
+	}
 }

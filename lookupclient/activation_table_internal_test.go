@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,21 +106,26 @@ func newJoinedTable(t testing.TB, kind Kind) *joinedTable {
 	epoch := time.Now()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	j := &joinedTable{events: make(chan func(), 100), cancel: cancel}
-	host := &activationHost{
-		name:        "m",
-		ctx:         ctx,
-		now:         func() time.Duration { return time.Since(epoch) + time.Hour },
-		tasks:       &sync.WaitGroup{},
-		post:        func(f func()) { j.events <- f },
-		isConnected: func() bool { return false },
-		endedEpochs: &atomic.Uint64{},
-		warnings:    newWarnings(slog.New(slog.DiscardHandler)),
-		logger:      slog.Default,
+	now := func() time.Duration { return time.Since(epoch) + time.Hour }
+	config := &MemberConfig{Name: "m", Kinds: map[string]Kind{"cart": kind}, Now: now}
+	config.applyDefaultLimits()
+	client := &memberClient{memberCalls: loggingClient{}, warnings: newWarnings(slog.New(slog.DiscardHandler))}
+	var err error
+	if j.activationTable, err = newActivationTable(ctx, j, config, client, &sync.WaitGroup{}); err != nil {
+		t.Fatal(err)
 	}
-	j.activationTable = newActivationTable(host, map[string]Kind{"cart": kind}, func(*apiv1.FromMember) {})
-	j.incarnation = leaseclock.New(ctx, 1, host.now, host.now(), 1000*time.Hour)
+	j.incarnation = leaseclock.New(ctx, 1, now, now(), 1000*time.Hour)
 	return j
 }
+
+func (j *joinedTable) State() MemberState     { return MemberState{} }
+func (j *joinedTable) post(f func())          { j.events <- f }
+func (j *joinedTable) send(*apiv1.FromMember) {}
+
+// loggingClient has a logger, and panics in any call to the cluster.
+type loggingClient struct{ memberCalls }
+
+func (loggingClient) loggerOrDefault() *slog.Logger { return slog.Default() }
 
 func (h *tableModel) logf(format string, args ...any) {
 	h.log = append(h.log, fmt.Sprintf(format, args...))
@@ -320,7 +324,7 @@ func (h *tableModel) step() {
 		if e := h.entry; e.Phase == placement.Settled && e.Owner == 1 && len(h.found) < 3 {
 			found := modelLookup{Placement: Placement{Identity: hosted, Phase: e.Phase, Epoch: e.Epoch, Member: "m"}}
 			if !e.Draining && h.rng.IntN(2) == 0 {
-				found.proof = &leaderLookup{1, h.table.host.endedEpochs.Load()}
+				found.proof = &leaderLookup{1, h.table.endedEpochs.Load()}
 			}
 			h.found = append(h.found, found)
 		}

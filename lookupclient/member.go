@@ -15,7 +15,6 @@ import (
 	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
-	"github.com/berth/berth/lookupclient/internal/deadlock"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
@@ -150,10 +149,7 @@ type Member struct {
 	firstLeave         atomic.Pointer[leaveOp] // nil before Leave is called
 	endLingerRequested atomic.Bool             // see EndLinger
 	relayed            atomic.Int64            // streams that its routers relay to other members
-	endedEpochs        atomic.Uint64           // counts acknowledged reports that end an epoch; see leaderLookup
 	busy               busiest.Keys            // counts the calls of Do
-	deadlocks          *deadlock.Reporter
-	jobs               *memberJobs // nil if no kind has jobs
 
 	mu          sync.Mutex
 	state       MemberState       // as the loop last published it
@@ -198,6 +194,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	if err := config.validate(); err != nil {
 		return nil, &Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error(), err: err}
 	}
+	config.applyDefaultLimits()
 	tables := newTableCheck(&config)
 	recorder, err := newRunRecorder(config.RunDir, client.logger)
 	if err != nil {
@@ -212,21 +209,16 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		events: make(chan func(), 1024), eventsDone: make(chan struct{}),
 	}
 	x.ctx, x.cancel = context.WithCancelCause(ctxlog.With(context.Background(), client.loggerOrDefault))
-	x.deadlocks = deadlock.NewReporter(x.ctx, client.members)
-	x.jobs = newMemberJobs(x)
-	x.loop = newMemberLoop(x)
-	x.table = newActivationTable(newActivationHost(x, x.loop.alarms), config.Kinds, x.loop.send)
-	if config.HandOver != 0 {
-		x.loop.handOver = &handOver{loop: x.loop}
-		x.table.measureSaves()
+	x.table, err = newActivationTable(x.ctx, x, &x.config, client, &x.tasks)
+	if err == nil {
+		err = client.metrics.observeLease(x)
 	}
-	x.loop.table = x.table
-	x.table.reports.DelayEnd = x.loop.alarms.hasOpenResult
-	x.loop.recorder = recorder
-	if err := client.metrics.observeMember(x); err != nil {
+	if err != nil {
 		x.cancel(ErrClosed)
 		return nil, fmt.Errorf("join: create metrics: %w", err)
 	}
+	x.loop = newMemberLoop(x)
+	x.loop.recorder = recorder
 	go x.loop.run()
 	select {
 	case <-x.joined:
@@ -391,6 +383,13 @@ func (m *Member) post(f func()) {
 	select {
 	case m.events <- f:
 	case <-m.eventsDone:
+	}
+}
+
+// send sends a message to the leader, or drops it if there is no stream. Only the member's loop may call it.
+func (m *Member) send(msg *apiv1.FromMember) {
+	if stream := m.loop.stream; stream != nil {
+		stream.Send(msg)
 	}
 }
 

@@ -2,9 +2,6 @@ package lookupclient
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"time"
 
 	"github.com/berth/berth/placement"
 )
@@ -42,16 +39,13 @@ func (m *Member) Do(
 	epoch placement.Epoch,
 	handler func(ctx context.Context, a *Activation) error,
 ) (err error) {
-	a, err := m.activationFor(ctx, id, epoch)
+	a, err := m.table.activationFor(ctx, id, epoch)
 	if err != nil {
 		return err
 	}
-	if m.config.HandOver != 0 {
-		a.uses.add(m.config.Now())
-	}
 	m.busy.Observe(id)
 	m.loop.requestCounts.Observe(a.Identity) // id may refer to the memory of a request
-	return a.serve(newRequest(ctx, a, modeCall), handler)
+	return a.serveCall(ctx, handler)
 }
 
 // Subscribe is like [Member.Do], for a handler that serves a stream for as long as the activation
@@ -67,154 +61,9 @@ func (m *Member) Subscribe(
 	epoch placement.Epoch,
 	handler func(ctx context.Context, a *Activation) error,
 ) error {
-	a, err := m.activationFor(ctx, id, epoch)
+	a, err := m.table.activationFor(ctx, id, epoch)
 	if err != nil {
 		return err
 	}
-	return a.serve(newRequest(ctx, a, modeSubscriber), handler)
-}
-
-// ownerLookupTimeout limits the lookup for a request that finds no activation. The requester
-// retries after ErrGone, so it need not cover an election. It must be well below the second after
-// which a router may abort a request whose placement was released.
-const ownerLookupTimeout = 750 * time.Millisecond
-
-// activationFor returns the confirmed activation that a request is for, and starts it if necessary.
-// Every error wraps ErrGone or ErrNoSuchIdentity.
-func (m *Member) activationFor(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
-	a := m.current(id)
-	if a != nil && a.state() != stateStarting && epoch <= a.Epoch {
-		return m.awaitConfirmation(ctx, a, epoch)
-	}
-	var err error
-	var proof *leaderLookup
-	p := Placement{Identity: id}
-	if a != nil && epoch <= a.Epoch {
-		p.Epoch = a.Epoch // Kind.Activate is running
-	} else if p.Epoch, proof, err = m.lookUpOwnEpoch(ctx, id); err != nil {
-		return nil, goneError(m.config.Name, id, err)
-	}
-	if epoch != 0 && p.Epoch != epoch {
-		return nil, m.wrongEpoch(id, p.Epoch, epoch)
-	}
-	a, err = m.activatePlacement(ctx, p, proof)
-	if errors.Is(err, ErrNoSuchIdentity) {
-		return nil, err
-	}
-	if err != nil {
-		return nil, goneError(m.config.Name, id, err)
-	}
-	return m.awaitConfirmation(ctx, a, epoch)
-}
-
-// errNotActive is why a member that does not own an identity rejects its requests.
-var errNotActive = errors.New("it is not active there")
-
-// lookUpOwnEpoch returns the epoch under which id is settled on the current incarnation. It prefers
-// the leader, because a follower may not know yet that a new placement is committed. proof is nil if
-// another server has responded.
-func (m *Member) lookUpOwnEpoch(ctx context.Context, id placement.Identity) (_ placement.Epoch, proof *leaderLookup, _ error) {
-	ends := m.endedEpochs.Load()
-	s := m.State()
-	if _, hosted := m.config.Kinds[id.Kind]; !hosted || s.LeaseLeft <= 0 || id.Validate() != nil {
-		return 0, nil, errNotActive
-	}
-	resp, err := m.client.lookUpAtLeader(ctx, id, ownerLookupTimeout)
-	if err != nil {
-		return 0, nil, err
-	}
-	for _, r := range resp.Results {
-		if p := r.Placement; r.Error == nil && p.GetIncarnation() == uint64(s.Incarnation) && !p.GetDraining() {
-			if s.Server != "" && resp.Read.GetServedBy() == s.Server {
-				proof = &leaderLookup{s.Incarnation, ends}
-			}
-			return placement.Epoch(p.GetEpoch()), proof, nil
-		}
-	}
-	return 0, nil, errNotActive
-}
-
-// errOwnedElsewhere is why a request fails if the cluster rejects its activation.
-var errOwnedElsewhere = errors.New("another member owns the identity")
-
-// Active returns the activation of id if it is running on this member, and may act right now. Otherwise the error
-// wraps [ErrGone]. An epoch of zero matches any epoch. The call counts as a request for [Kind.IdleTimeout].
-//
-// Unlike [Member.Do], Active makes no call to the cluster and starts no activation. It blocks only while the
-// activation waits for the cluster's confirmation, because a requester can see the settled placement a few
-// milliseconds before the member does.
-//
-// Only read from the result, and make changes in Do. A graceful stop does not wait for the caller of Active, so
-// the next owner could load the state before the caller has written it.
-func (p privateMember) Active(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
-	m := p.m
-	a := m.current(id)
-	if a == nil || a.state() == stateStarting {
-		return nil, &notActiveError{id, m.config.Name}
-	}
-	a, err := m.awaitConfirmation(ctx, a, epoch)
-	if err != nil {
-		return nil, err
-	}
-	a.kind.recent.touch(a)
-	if err := a.stopCause(); err != nil {
-		return nil, goneError(m.config.Name, id, err)
-	}
-	return a, nil
-}
-
-// current returns the activation of id in the current incarnation, or nil.
-func (m *Member) current(id placement.Identity) *Activation {
-	if m.table == nil { // the zero Member has no activations
-		return nil
-	}
-	m.table.mu.RLock()
-	defer m.table.mu.RUnlock()
-	return m.table.activations[id]
-}
-
-// awaitConfirmation checks the epoch, and returns a once it is confirmed or is stopping.
-func (m *Member) awaitConfirmation(ctx context.Context, a *Activation, epoch placement.Epoch) (*Activation, error) {
-	if epoch != 0 && a.Epoch != epoch {
-		return nil, m.wrongEpoch(a.Identity, a.Epoch, epoch)
-	}
-	if err := a.awaitConfirmation(ctx); err != nil {
-		return nil, err
-	}
-	return a, nil
-}
-
-// notActiveError is formatted only on demand, because a router gets one for each request that it forwards.
-type notActiveError struct {
-	id     placement.Identity
-	member placement.MemberID
-}
-
-func (e *notActiveError) Error() string {
-	return fmt.Sprintf("%v: %v is not active on %s", ErrGone, e.id, e.member)
-}
-
-func (e *notActiveError) Unwrap() error { return ErrGone }
-
-func (m *Member) wrongEpoch(id placement.Identity, actual, requested placement.Epoch) error {
-	return fmt.Errorf("%w: %v is active on %s under epoch %d, not %d", ErrGone, id, m.config.Name, actual, requested)
-}
-
-// errPlacementEnded indicates that the placement ended after it was looked up, so the identity can
-// be placed again.
-var errPlacementEnded = errors.New("the placement has ended")
-
-// activatePlacement returns the activation for a placement that names this member, and starts it if
-// necessary. proof may be nil.
-func (m *Member) activatePlacement(ctx context.Context, p Placement, proof *leaderLookup) (*Activation, error) {
-	w := make(chan activationResult, 1)
-	m.post(func() { m.table.activateOnDemand(p, waiter{w, p.Epoch}, proof) })
-	select {
-	case x := <-w:
-		return x.activation, x.err
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	case <-m.ctx.Done():
-		return nil, ErrClosed
-	}
+	return a.serveSubscriber(ctx, handler)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"slices"
 
 	"github.com/berth/berth/internal/healthcheck"
@@ -21,13 +20,16 @@ func (c checkedMember) LeaveRate() int           { return int(c.m.config.LeaveRa
 func (c checkedMember) CountCheck(err error)     { c.m.client.metrics.checked(c.Name(), err) }
 
 func (c checkedMember) SetAdmission(admit func(healthcheck.Placement) error) {
-	c.m.post(func() { c.m.table.admit = admit })
+	c.m.table.setAdmission(admit)
 }
 
 // kindSettings returns the cluster's settings of the kinds that m hosts.
 func (m *Member) kindSettings(ctx context.Context) ([]KindInfo, error) {
 	kinds, err := m.client.Kinds(ctx)
-	return slices.DeleteFunc(kinds, func(k KindInfo) bool { return m.table.kinds[k.Name] == nil }), err
+	return slices.DeleteFunc(kinds, func(k KindInfo) bool {
+		_, isHosted := m.config.Kinds[k.Name]
+		return !isHosted
+	}), err
 }
 
 func (c checkedMember) Peers(ctx context.Context) (peers []healthcheck.Peer, _ error) {
@@ -70,9 +72,9 @@ func (c checkedMember) SharedKinds(ctx context.Context) (shared []healthcheck.Ki
 	if err != nil {
 		return nil, err
 	}
-	activations := c.activationsByKind()
+	activations := c.m.table.activeByKind()
 	for _, k := range kinds {
-		if hosted := c.m.table.kinds[k.Name]; hosted != nil && k.Members > 1 {
+		if hosted, isHosted := c.m.config.Kinds[k.Name]; isHosted && k.Members > 1 {
 			shared = append(shared, healthcheck.Kind{
 				Name:        k.Name,
 				Confirms:    k.Settle != placement.SettleOnPlace,
@@ -82,27 +84,6 @@ func (c checkedMember) SharedKinds(ctx context.Context) (shared []healthcheck.Ki
 		}
 	}
 	return shared, nil
-}
-
-// activationsByKind returns the activations that admit requests, the most recently used first.
-func (c checkedMember) activationsByKind() map[string][]healthcheck.Activation {
-	c.m.table.mu.RLock()
-	all := slices.Collect(maps.Values(c.m.table.activations))
-	c.m.table.mu.RUnlock()
-
-	var active []*checkedActivation
-	for _, a := range all {
-		if a.state() == stateActive && a.stopCause() == nil {
-			active = append(active, &checkedActivation{a, a.lastUse()})
-		}
-	}
-	slices.SortFunc(active, func(x, y *checkedActivation) int { return y.lastUse.Compare(x.lastUse) })
-	byKind := map[string][]healthcheck.Activation{}
-	for _, x := range active {
-		kind := x.a.Identity.Kind
-		byKind[kind] = append(byKind[kind], x)
-	}
-	return byKind
 }
 
 func (c checkedMember) AwaitSuccessor(ctx context.Context, p healthcheck.Placement) error {

@@ -1,7 +1,6 @@
 package lookupclient
 
 import (
-	"context"
 	"time"
 
 	"github.com/berth/berth/internal/jobs"
@@ -38,46 +37,6 @@ func (c *MemberConfig) hasJobs() bool {
 	return false
 }
 
-// memberJobs is safe for concurrent use.
-type memberJobs struct {
-	m       *Member
-	runner  *jobs.Runner
-	canSend bool
-}
-
-// newMemberJobs returns nil if no kind has jobs.
-func newMemberJobs(m *Member) *memberJobs {
-	if !m.config.hasJobs() {
-		return nil
-	}
-	deliver := m.config.deliver
-	x := &memberJobs{m: m, canSend: deliver != nil}
-	if !x.canSend { // a row may still have the messages of another process
-		deliver = func(context.Context, jobs.Delivery) (jobs.Ack, error) { return jobs.Ack{}, ErrNoService }
-	}
-	x.runner = jobs.NewRunner(jobs.Config{Deliver: deliver, Observe: x.observe})
-	return x
-}
-
-// observe counts an attempt, and logs its failure as an example for its kind and name.
-func (x *memberJobs) observe(a jobs.Attempt) {
-	x.m.table.kinds[a.Identity.Kind].metrics.attempted(a)
-	if a.Err == nil {
-		return
-	}
-	message := a.Summary()
-	suppressed, ok := x.m.client.warnings.limiter.AllowCount(warningKey{message: message, kind: a.Identity.Kind, job: a.Name})
-	if !ok {
-		return
-	}
-	attributes := []any{"kind", a.Identity.Kind, "identity", a.Identity.String(), "job", a.Name}
-	if a.To != "" {
-		attributes = append(attributes, "to", a.To)
-	}
-	attributes = append(attributes, "attempt", a.Number, "next", a.Next, "error", a.Err, "more", suppressed)
-	go x.m.client.loggerOrDefault().Warn(message, attributes...) // the runner must not wait for a slow logger
-}
-
 // jobDrain is the part of a linger in which running jobs finish. The member's loop owns it.
 type jobDrain struct {
 	until    time.Time       // zero until it begins
@@ -89,20 +48,21 @@ type jobDrain struct {
 // so that no request waits for a job.
 func (l *memberLoop) awaitsJobs(now time.Time) bool {
 	g, d := l.linger, &l.linger.jobs
-	if l.m.jobs == nil || d.hasEnded {
+	runner := l.table.jobRunner()
+	if runner == nil || d.hasEnded {
 		return false
 	}
 	if d.until.IsZero() {
 		d.until = now.Add(jobDrainTime)
 	}
 	if g.cordoned && d.idle == nil { // any earlier, and a key that moves could come back
-		d.idle = l.m.jobs.runner.Drain()
+		d.idle = runner.Drain()
 	}
 	select {
 	case <-d.idle:
 		d.hasEnded = true
 	default:
-		n := l.table.counts().activations
+		n := l.table.size()
 		isLate := !now.Before(d.until) || g.isDeadlineNear(now, pacing(n, l.m.config.LeaveRate))
 		isLosingLease := l.incarnation.Remaining() <= l.ttl/2 // the rest is for the saves and the releases
 		d.hasEnded = n == 0 || isLate || isLosingLease || l.isLingerInterrupted()

@@ -1,7 +1,6 @@
 package lookupclient
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,44 +13,17 @@ import (
 
 // This file does the work of Member.Leave: lingerStep first, and then leaveStep.
 
-// enqueue replaces the activations that Leave has yet to stop, and restarts the count of LeaveRate.
-func (x *leaveOp) enqueue(list []*Activation, now time.Duration) {
-	x.queue = list
-	x.rateStart, x.stopped = now, 0
-}
-
-// stopSome stops as many activations as LeaveRate allows by now. The cluster knows the rate too,
-// and sends its own stop orders within it. Each activation counts once, whichever side stops it
-// first.
-func (l *memberLoop) stopSome(x *leaveOp) {
-	budget := l.table.counts().activations
-	if rate := l.m.config.LeaveRate; rate != 0 {
-		seconds, rest := (l.m.config.Now()-x.rateStart)/time.Second, (l.m.config.Now()-x.rateStart)%time.Second
-		budget = int(int64(seconds)*int64(rate)+int64(rest)*int64(rate)/int64(time.Second)) - x.stopped
-	}
-	for n := min(budget, stopsPerStep); n > 0 && len(x.queue) > 0; {
-		a := x.queue[0]
-		x.queue[0], x.queue = nil, x.queue[1:]
-		if l.table.stopForLeave(a) {
-			x.stopped++
-			n--
-		}
-	}
-	x.more = budget > stopsPerStep && len(x.queue) > 0
-}
-
 // leaveStep advances a Leave after its linger, and reports whether the member has stopped.
 func (l *memberLoop) leaveStep() bool {
-	l.stopSome(l.leave)
-	n := l.table.counts()
-	if n.activations == 0 && n.reports == 0 {
+	l.leave.stopMore = l.table.stopSome()
+	if l.table.hasReleasedAll() {
 		l.leave.hasReleasedAll = true
 	}
 	canceled := l.leave.ctx.Err() != nil
-	unfinished := l.state.isJoined() || n.orphans > 0
+	unfinished := l.state.isJoined() || l.table.hasOrphans()
 	switch {
 	case canceled && unfinished:
-		l.finishLeave(l.leave.contextError(l.table.remaining()))
+		l.finishLeave(l.leave.contextError(slices.Concat(l.table.remaining())))
 	case l.state == memberExiting && l.connecting && !canceled:
 		l.stopSearch.Store(true) // a Join may be in flight: wait for it, since its incarnation must leave too
 	case !unfinished:
@@ -61,7 +33,7 @@ func (l *memberLoop) leaveStep() bool {
 	case l.state == memberDraining:
 		drain := &apiv1.FromMember_Drain{Drain: &apiv1.Drain{Rate: l.m.config.LeaveRate}}
 		l.stream.SendPeriodically("drain", l.m.config.Now(), &apiv1.FromMember{Message: drain})
-	case n.activations == 0 && n.orphans == 0 && n.reports == 0:
+	case l.table.hasReleasedAll() && !l.table.hasOrphans():
 		leave := &apiv1.FromMember_Leave{Leave: &apiv1.Leave{}}
 		l.stream.SendPeriodically("leave", l.m.config.Now(), &apiv1.FromMember{Message: leave})
 	}
@@ -91,16 +63,13 @@ func (x *leaveOp) leaseError() error {
 
 // leaveOp is the state of one call to Member.Leave.
 type leaveOp struct {
-	ctx       context.Context
-	began     time.Time     // never changes
-	active    chan *leaveOp // receives the operation in progress: this one, or an earlier one
-	done      chan struct{} // closed when the operation has finished
-	err       error         // its result
-	rateStart time.Duration // when the count of LeaveRate began, by the member's clock
-	stopped   int           // activations stopped so far, by the member or the cluster
+	ctx    context.Context
+	began  time.Time     // never changes
+	active chan *leaveOp // receives the operation in progress: this one, or an earlier one
+	done   chan struct{} // closed when the operation has finished
+	err    error         // its result
 
-	queue      []*Activation        // activations that Leave has yet to stop
-	more       bool                 // the loop should stop more of them without waiting for an event
+	stopMore   <-chan struct{}      // ready if the loop should stop more activations without waiting for an event
 	unreleased []placement.Identity // identities that were not released when the lease expired
 
 	// hasReleasedAll indicates that the cluster has acknowledged the end of every activation. None can start
@@ -124,10 +93,6 @@ const LingerMax = 24 * time.Hour
 // activations gracefully now. If Leave has not been called yet, it will not wait. EndLinger does not block.
 func (m *Member) EndLinger() { m.endLingerRequested.Store(true) }
 
-// keptScanInterval is how often a lingering member searches for always-on activations. An identity
-// can become always-on while it runs.
-const keptScanInterval = 2 * time.Second
-
 // linger is the first phase of a Leave, in which activations finish by themselves. The member's loop
 // owns it.
 type linger struct {
@@ -135,7 +100,6 @@ type linger struct {
 	// stopBy is the latest time at which the last stop must begin for Leave to meet the deadline of
 	// its context. It is zero without a deadline.
 	stopBy    time.Time
-	nextScan  time.Time // for always-on activations
 	requested time.Time // when Cordon was first sent on stream
 	stream    *leaderdial.Stream
 	cordoned  bool // the cluster has acknowledged Cordon
@@ -149,8 +113,7 @@ func newLinger(x *leaveOp, limit time.Duration, kinds map[string]Kind) *linger {
 	if deadline, ok := x.ctx.Deadline(); ok {
 		var longestStop time.Duration
 		for _, k := range kinds {
-			timeout := cmp.Or(k.StopTimeout, defaultStopTimeout)
-			longestStop = max(longestStop, timeout+cmp.Or(k.DeactivateTimeout, timeout)) // for the handlers, and then for Deactivate
+			longestStop = max(longestStop, k.StopTimeout+k.DeactivateTimeout) // for the handlers, and then for Deactivate
 		}
 		g.stopBy = deadline.Add(-min(longestStop, deadline.Sub(now)/2))
 	}
@@ -188,18 +151,13 @@ func (l *memberLoop) lingerStep() {
 		l.handOverStep(now)
 		return
 	}
-	n := l.table.counts().activations
+	n := l.table.size()
 	if n == 0 || hasPassed || l.isLingerInterrupted() || g.isDeadlineNear(now, pacing(n, l.m.config.LeaveRate)) {
 		l.endLinger()
 		return
 	}
 	l.requestCordon(now)
-	scanDue := len(l.leave.queue) == 0 && !now.Before(g.nextScan)
-	if scanDue && !l.m.config.LingerKept {
-		l.leave.enqueue(l.table.kept(), l.m.config.Now())
-		g.nextScan = now.Add(keptScanInterval)
-	}
-	l.stopSome(l.leave)
+	l.table.stopSome()
 }
 
 // handOverStep replaces lingerStep once MemberConfig.Linger has passed. Always-on activations now wait

@@ -35,10 +35,23 @@ func (p privateMember) QueueTimeout(kind string) time.Duration {
 	return cmp.Or(p.m.config.Kinds[kind].QueueTimeout, defaultQueueTimeout)
 }
 
+// Active returns the activation of id if it is running on this member, and may act right now. Otherwise the error
+// wraps [ErrGone]. An epoch of zero matches any epoch. The call counts as a request for [Kind.IdleTimeout].
+//
+// Unlike [Member.Do], Active makes no call to the cluster and starts no activation. It blocks only while the
+// activation waits for the cluster's confirmation, because a requester can see the settled placement a few
+// milliseconds before the member does.
+//
+// Only read from the result, and make changes in Do. A graceful stop does not wait for the caller of Active, so
+// the next owner could load the state before the caller has written it.
+func (p privateMember) Active(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
+	return p.m.table.active(ctx, id, epoch)
+}
+
 // Stopping returns a channel that is closed when the activation of id begins to stop. It finds or starts the
 // activation as [Member.Do] does, and returns the same errors.
 func (p privateMember) Stopping(ctx context.Context, id placement.Identity, epoch placement.Epoch) (<-chan struct{}, error) {
-	a, err := p.m.activationFor(ctx, id, epoch)
+	a, err := p.m.table.activationFor(ctx, id, epoch)
 	if err != nil {
 		return nil, err
 	}

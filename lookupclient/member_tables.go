@@ -13,27 +13,29 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file keeps a member from joining with another database than the other members of a kind. An identity
-// that moved to it would lose its value.
+// This file keeps a member from joining if it stores a kind in another database than the kind's other members
+// do. An identity that moved to such a member would not find its stored value.
 //
-// Each member announces its [Store.ID] in a label, and compares after it has joined. Of two members that
-// start together, the later one therefore sees the earlier one.
+// Each member announces the [Store.ID] of each kind's table in a label. It compares the labels only after it
+// has joined, so if two members start together, at least the later one sees the other's label.
 
 const (
-	// tableLabelPrefix and a kind are the name of the label.
+	// tableLabelPrefix, followed by the name of a kind, is the name of the label with the ID of that kind's
+	// table.
 	tableLabelPrefix = "berth.table."
-	// tablePollInterval is how often the members are listed while the result is open.
+	// tablePollInterval is how often the check lists the members again while it has no final result.
 	tablePollInterval = 250 * time.Millisecond
 )
 
-// tableCheck compares the tables of a new member with those of the others.
+// tableCheck compares the database tables of a new member with those of the other members.
 type tableCheck struct {
-	ids  map[string]string // by kind
+	ids  map[string]string // the ID of each kind's table
 	done chan struct{}     // closed once err is final
 	err  error
 }
 
-// newTableCheck adds the labels to a valid config, and makes its activations wait for the check.
+// newTableCheck adds the labels to config, which must be valid. The cluster can place identities on the
+// member before the check has finished, so newTableCheck also makes each Kind.Activate wait for the result.
 func newTableCheck(config *MemberConfig) *tableCheck {
 	c := &tableCheck{ids: map[string]string{}, done: make(chan struct{})}
 	kinds, labels := maps.Clone(config.Kinds), map[string]string{}
@@ -45,6 +47,7 @@ func newTableCheck(config *MemberConfig) *tableCheck {
 		}
 		c.ids[name] = k.state.storeID()
 		label := tableLabelPrefix + name
+		// A member whose label would exceed a limit announces no ID, but still compares its ID with the others.
 		if len(label) <= placement.LabelBytesMax && len(labels) < placement.MemberLabelsMax {
 			labels[label] = c.ids[name]
 		}
@@ -72,7 +75,7 @@ func (c *tableCheck) delay(activate func(context.Context, *Activation) error) fu
 	}
 }
 
-// run checks a member that has just joined. If that fails, the member leaves.
+// run checks a member that has just joined. If the check fails, the member leaves the cluster and is closed.
 func (c *tableCheck) run(ctx context.Context, m *Member) error {
 	if len(c.ids) == 0 {
 		return nil
@@ -81,7 +84,7 @@ func (c *tableCheck) run(ctx context.Context, m *Member) error {
 	close(c.done)
 	if c.err != nil {
 		m.EndLinger()
-		_ = m.Leave(ctx) // otherwise its lease ends
+		_ = m.Leave(ctx) // if Leave fails, the cluster removes the member when its lease expires
 		m.Close()
 	}
 	return c.err
@@ -95,7 +98,8 @@ func (c *tableCheck) await(ctx context.Context, m *Member) error {
 		if isFinal {
 			return err
 		}
-		if cause == nil || ctx.Err() == nil { // a canceled call says less than the one before it
+		// Once ctx is done, err may only report that cancellation. The previous error is then more informative.
+		if cause == nil || ctx.Err() == nil {
 			cause = err
 		}
 		if !ctxtime.Wait(ctx, tablePollInterval) || m.ctx.Err() != nil || m.client.isClosed() {
@@ -104,8 +108,9 @@ func (c *tableCheck) await(ctx context.Context, m *Member) error {
 	}
 }
 
-// compare returns an error if the oldest member of a kind has another table. Only the oldest counts, because
-// a younger one may be about to fail this check itself.
+// compare returns an error if the oldest live member that announces a table for a kind has another table than
+// this member. Only the oldest member counts, because a younger one may be about to fail this check itself.
+// The result is not final if the members cannot be listed, or if that oldest member may be about to leave.
 func (c *tableCheck) compare(ctx context.Context, m *Member) (isFinal bool, _ error) {
 	var live []*apiv1.Member
 	err := m.client.visitMembers(ctx, func(other *apiv1.Member) {
@@ -124,7 +129,7 @@ func (c *tableCheck) compare(ctx context.Context, m *Member) (isFinal bool, _ er
 			continue
 		}
 		oldest := live[i]
-		mayBeStopping := oldest.Cordoned // a member that lingers or hands over cordons itself
+		mayBeStopping := oldest.Cordoned // a leaving member cordons itself while it lingers or hands over
 		return !mayBeStopping, fmt.Errorf("%w: join: kind %s has another table here (ID %s) than on member %s (ID %s); "+
 			"give all processes the same database, or a full copy of it", ErrInvalid, kind, c.ids[kind], oldest.Name, oldest.Labels[label])
 	}

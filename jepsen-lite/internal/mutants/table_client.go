@@ -24,7 +24,7 @@ func clientMutants() []Mutant {
 			Name: "lookup-outlasts-release", About: "a lookup confirms an epoch that the member has released since (M5)",
 			Package: "lookupclient", Test: "TestActivationTable_RandomOrder", Checkers: twoOwners,
 			Gap:     "a whole release must fit between a response and its handling",
-			patches: []patch{{"lookupclient/activation_table.go", "		t.host.endedEpochs.Add(1)\n", ""}},
+			patches: []patch{{"lookupclient/activation_table.go", "		t.endedEpochs.Add(1)\n", ""}},
 		},
 		{
 			Name:     "released-and-begun",

@@ -47,7 +47,7 @@ func goJobMutants() []Mutant {
 		mutant("job-keeps-key-active", "a waiting job turns off the default IdleTimeout", rows,
 			patch{host, "context.AfterFunc(a.scope.Context(), ", "context.AfterFunc(a.Context(), "}),
 		mutant("leave-aborts-jobs", "a rollout does not let running jobs finish", rows,
-			patch{"lookupclient/member_jobs.go", "l.m.jobs == nil || d.hasEnded", "true"}),
+			patch{"lookupclient/member_jobs.go", "runner == nil || d.hasEnded", "true"}),
 		mutant("key-error-ignored", "a change is stored without the message that it has failed to send", rows,
 			patch{"lookupclient/state_key.go", "		k.err = cmp.Or(k.err, err)\n", ""}),
 		mutant("batch-forgets-jobs", "a change of a batch erases the jobs of the earlier ones", rows,

@@ -22,7 +22,7 @@ func outageMutants() []Mutant {
 		{
 			Name: "owner-serves-old-epoch", About: "a member serves a request for an earlier placement (U3)",
 			Test:    "TestOutage_ReusedAddress",
-			patches: []patch{{"lookupclient/member_do.go", "if epoch != 0 && a.Epoch != epoch {", "if false {"}},
+			patches: []patch{{"lookupclient/activation_find.go", "if epoch != 0 && a.Epoch != epoch {", "if false {"}},
 		},
 		{
 			Name: "outage-trusts-any-process", About: "a router accepts an unmarked response while the cluster is unavailable (U3)",

@@ -1,0 +1,97 @@
+package lookupclient
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// This file stops the activations of a member that leaves, at the pace of MemberConfig.LeaveRate. While the
+// member lingers, only the always-on activations stop, because they never finish by themselves. Once the
+// member drains, all activations stop.
+
+// drainQueue holds the activations that a Leave has yet to stop.
+type drainQueue struct {
+	queue     []*Activation
+	rateStart time.Duration // when the count for LeaveRate began, by the member's clock
+	stopped   int           // activations that the member or the cluster has stopped since then
+	nextScan  time.Time     // when a lingering member next searches for always-on activations
+}
+
+// replace replaces the queued activations, and restarts the count for LeaveRate.
+func (d *drainQueue) replace(list []*Activation, now time.Duration) {
+	d.queue = list
+	d.rateStart, d.stopped = now, 0
+}
+
+// allowance returns how many more stops a rate per second allows by now.
+func (d *drainQueue) allowance(rate uint32, now time.Duration) int {
+	// The whole seconds are multiplied separately, because nanoseconds times the rate could overflow.
+	seconds, rest := (now-d.rateStart)/time.Second, (now-d.rateStart)%time.Second
+	return int(int64(seconds)*int64(rate)+int64(rest)*int64(rate)/int64(time.Second)) - d.stopped
+}
+
+// beginDrain keeps new activations from starting, and queues all existing ones for stopSome.
+func (t *activationTable) beginDrain() {
+	t.stoppingAll = true
+	t.drain.replace(slices.Collect(maps.Values(t.activations)), t.host.now())
+}
+
+// stopSome stops as many activations of a leaving member as LeaveRate allows by now. Before beginDrain, it
+// stops only always-on activations. The cluster knows the rate too, and sends its own stop orders within it.
+// Each activation counts once, whichever side stops it first.
+//
+// One call stops at most stopsPerStep activations. If the rate allows more, again is ready, so that the member's
+// loop can handle other events and then call stopSome again. Otherwise again is nil.
+func (t *activationTable) stopSome() (again <-chan struct{}) {
+	d := &t.drain
+	if !t.stoppingAll && !t.host.config.LingerKept {
+		t.queueKept()
+	}
+	budget := len(t.activations)
+	if rate := t.host.config.LeaveRate; rate != 0 {
+		budget = d.allowance(rate, t.host.now())
+	}
+	for n := min(budget, stopsPerStep); n > 0 && len(d.queue) > 0; {
+		a := d.queue[0]
+		d.queue[0], d.queue = nil, d.queue[1:]
+		if t.stopForLeave(a) {
+			d.stopped++
+			n--
+		}
+	}
+	if budget > stopsPerStep && len(d.queue) > 0 {
+		return alwaysReady
+	}
+	return nil
+}
+
+// keptScanInterval is how often a lingering member searches for always-on activations. An identity
+// can become always-on while it runs.
+const keptScanInterval = 2 * time.Second
+
+// queueKept queues the always-on activations that have not been asked to stop, if the next search for them is due.
+func (t *activationTable) queueKept() {
+	d, now := &t.drain, time.Now()
+	if len(d.queue) > 0 || now.Before(d.nextScan) {
+		return
+	}
+	var kept []*Activation
+	for _, a := range t.activations {
+		if a.Kept() && !a.stopRequested {
+			kept = append(kept, a)
+		}
+	}
+	d.replace(kept, t.host.now())
+	d.nextScan = now.Add(keptScanInterval)
+}
+
+// stopForLeave stops an activation gracefully. It returns false if the activation has ended, or was already
+// asked to stop.
+func (t *activationTable) stopForLeave(a *Activation) bool {
+	if !t.isCurrent(a) || a.stopRequested {
+		return false
+	}
+	t.scheduleStop(a, ErrLeaving)
+	return true
+}
