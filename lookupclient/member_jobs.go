@@ -7,9 +7,10 @@ import (
 	"github.com/berth/berth/internal/private"
 )
 
-// This file has what the jobs of all keys of a member share.
+// This file has the member's part in jobs and messages: the settings that package service provides, and the wait
+// for running jobs during Leave. activation_jobs.go has the runner that the member's activations share.
 
-// jobDrainTime is how long Leave lets running jobs finish.
+// jobDrainTime is how long Leave waits for running jobs before it stops their keys, which aborts the jobs.
 const jobDrainTime = 9500 * time.Millisecond
 
 type memberConfigView = private.View[privateMemberConfig]
@@ -37,15 +38,19 @@ func (c *MemberConfig) hasJobs() bool {
 	return false
 }
 
-// jobDrain is the part of a linger in which running jobs finish. The member's loop owns it.
+// jobDrain is the state of a Leave's wait for running jobs. That wait follows MemberConfig.Linger, and precedes
+// any hand-over. The member's loop owns it.
 type jobDrain struct {
-	until    time.Time       // zero until it begins
-	idle     <-chan struct{} // nil until the member is cordoned
+	until    time.Time       // when the time for the jobs runs out; zero until the wait begins
+	idle     <-chan struct{} // closed once no attempt is running; nil until the member is cordoned
 	hasEnded bool
 }
 
-// awaitsJobs advances the drain, and reports whether it continues. The member serves all its keys meanwhile,
-// so that no request waits for a job.
+// awaitsJobs reports whether Leave should keep waiting for running jobs. The first call begins that wait, and each
+// later call advances it without blocking, because the loop must keep renewing the lease.
+//
+// The member serves all its keys meanwhile. If it stopped a key first, that key's requests could reach the next
+// owner only after the key's jobs had finished.
 func (l *memberLoop) awaitsJobs(now time.Time) bool {
 	g, d := l.linger, &l.linger.jobs
 	runner := l.table.jobRunner()
@@ -55,7 +60,9 @@ func (l *memberLoop) awaitsJobs(now time.Time) bool {
 	if d.until.IsZero() {
 		d.until = now.Add(jobDrainTime)
 	}
-	if g.cordoned && d.idle == nil { // any earlier, and a key that moves could come back
+	// A draining runner moves a key instead of starting its job. Before the cluster has cordoned this member, it
+	// could place that key here again.
+	if g.cordoned && d.idle == nil {
 		d.idle = runner.Drain()
 	}
 	select {
@@ -64,7 +71,8 @@ func (l *memberLoop) awaitsJobs(now time.Time) bool {
 	default:
 		n := l.table.size()
 		isLate := !now.Before(d.until) || g.isDeadlineNear(now, pacing(n, l.m.config.LeaveRate))
-		isLosingLease := l.incarnation.Remaining() <= l.ttl/2 // the rest is for the saves and the releases
+		// If renewals fail, the second half of the lease is needed to save and release the keys.
+		isLosingLease := l.incarnation.Remaining() <= l.ttl/2
 		d.hasEnded = n == 0 || isLate || isLosingLease || l.isLingerInterrupted()
 	}
 	return !d.hasEnded
