@@ -50,11 +50,15 @@ func (a *Activation) isBusy(now time.Duration) bool {
 // The list starts with a number of samples, busy or not, that fill the slots of each kind's Deactivate. The
 // first saves therefore run as they would without a hand-over, and show whether the other saves can wait.
 // Only the identities of the activations in isBusy are worth placing on another member.
-func (t *activationTable) beginHandOver() (list []*Activation, samples int, isBusy map[*Activation]bool) {
+//
+// inUse has the kinds that have any activation, whether or not it is in the list.
+func (t *activationTable) beginHandOver() (list []*Activation, samples int, isBusy map[*Activation]bool, inUse map[string]bool) {
 	now := t.host.now()
 	var first, rest []*Activation
-	sampled, isBusy := map[*hostedKind]int{}, map[*Activation]bool{}
+	sampled := map[*hostedKind]int{}
+	isBusy, inUse = map[*Activation]bool{}, map[string]bool{}
 	for _, a := range t.activations {
+		inUse[a.Identity.Kind] = true
 		if a.state() != stateActive || a.stopRequested {
 			continue
 		}
@@ -70,18 +74,9 @@ func (t *activationTable) beginHandOver() (list []*Activation, samples int, isBu
 	}
 	t.countUnsaved()
 	if len(isBusy) == 0 {
-		return nil, 0, nil
+		return nil, 0, nil, inUse
 	}
-	return append(first, rest...), len(first), isBusy
-}
-
-// kindsInUse returns the kinds that have an activation.
-func (t *activationTable) kindsInUse() map[string]bool {
-	inUse := map[string]bool{}
-	for _, a := range t.activations {
-		inUse[a.Identity.Kind] = true
-	}
-	return inUse
+	return append(first, rest...), len(first), isBusy, inUse
 }
 
 // isSaving reports whether one of the activations, which were all asked to stop, has not stopped yet. Unless
