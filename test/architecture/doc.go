@@ -1,6 +1,7 @@
 // Package architecture contains only tests. They check rules that the compiler does not: which
-// packages may import which, that the packages that replicas run are pure, and that every package
-// has a doc comment.
+// packages may import which, that the packages that replicas run are pure, that every package has
+// a doc comment and sets no variable of another, and that the groups of files in lookupclient use
+// only each other's declared interfaces.
 //
 // The main layers follow, lowest first. layers_test.go has all of them.
 //

@@ -48,11 +48,12 @@ func TestNoMapOrder(t *testing.T) {
 	}
 }
 
-// exportData returns a lookup for the compiler's export data of a package and its dependencies.
+// exportData returns a lookup for the compiler's export data of packages and their dependencies.
 // Reading it is much faster than type-checking their source.
-func exportData(t *testing.T, name string) importer.Lookup {
+func exportData(t *testing.T, paths ...string) importer.Lookup {
 	t.Helper()
-	out, err := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}", name).Output()
+	args := append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}, paths...)
+	out, err := exec.Command("go", args...).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
