@@ -243,6 +243,7 @@ func TestJobs_Wrappers(t *testing.T) {
 		inNotary(t, c.name, c.run)
 	}
 	inNotary(t, "copy-has-jobs", testCopyWithJobsIsRejected)
+	inNotary(t, "copy-has-same-header", testCopyWithSameHeader)
 	inNotary(t, "no-own-row", testClaimWithoutOwnRow)
 	inNotary(t, "write-to-unclaimed-row", testWriteToUnclaimedRow)
 	inNotary(t, "write-with-context-of-claim", testWriteWithContextOfClaim)
@@ -278,6 +279,18 @@ func testCopyWithJobsIsRejected(_ *testing.T, k *noteKey) {
 	k.start(r)
 	k.wantNoActivation()
 	k.wantColumn(nextTable, "note", fullHeader)
+}
+
+// Release 0.14.0 has stored the key's header in each copy too.
+func testCopyWithSameHeader(t *testing.T, k *noteKey) {
+	wrapperCase{
+		copyTable: nextTable, copyKind: "note",
+		wrap: func(k *noteKey, own lookupclient.Store[note]) lookupclient.Store[note] {
+			next := k.openNext().Store
+			k.insertRow(nextTable, "note", fullHeader)
+			return inTurn(own, next, true)
+		},
+	}.run(t, k)
 }
 
 func testClaimWithoutOwnRow(t *testing.T, k *noteKey) {

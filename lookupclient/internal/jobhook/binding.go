@@ -89,10 +89,12 @@ func (c *Call) Bind(own *Table, id placement.Identity) (_ *Binding, header strin
 	}
 	bound := rows[i]
 	others := slices.Delete(rows, i, i+1)
-	for _, r := range others {
-		if r.header != "" {
+	for i, r := range others {
+		// A copy of the bound row may have the same header. Its next write drops that, which loses nothing.
+		if r.header != "" && r.header != bound.header {
 			return nil, "", fmt.Errorf("%w: the claim has also reached another row, of %v, whose jobs or messages would never run", ErrUnbound, r.id)
 		}
+		others[i].header = ""
 	}
 	bound.table.hasBoundRows.Store(true)
 	return &Binding{bound: bound.rowID, others: slices.Clip(others)}, bound.header, nil
