@@ -52,6 +52,8 @@ func (t *Takeovers) ExpireStopped(inc placement.Incarnation, by Declarer) (waits
 	case by == Observer && t.brake.Delays(m, s.since, now):
 		return "a delay to pass, because another member has just died"
 	}
+	// The view can be ahead of the driver, and Surrender ignores an incarnation that the table lacks.
+	d.mu.members.Joined(inc, now)
 	d.mu.members.Surrender(inc)
 	t.recordDeathLocked(inc, now)
 	return ""
