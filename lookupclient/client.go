@@ -28,7 +28,7 @@ const BatchMax = apiv1.BatchMax
 type Client struct {
 	clientView
 
-	config       Config        // with its defaults; never changes
+	config       *Config       // with its defaults; never changes
 	placeTimeout time.Duration // replaces config.Timeout for calls that may place an identity
 
 	conn   *Conn
@@ -63,7 +63,7 @@ func Open(c Config) (*Client, error) {
 	}
 	c.Hooks = metrics.observe(c.Hooks)
 	client := &Client{
-		config: c, placeTimeout: placeTimeout, leases: &leaseclock.Poller{}, locality: &locality{configured: c.Near},
+		config: &c, placeTimeout: placeTimeout, leases: &leaseclock.Poller{}, locality: &locality{configured: c.Near},
 		metrics: metrics, tracing: newTracing(c.TracerProvider), warnings: newWarnings(c.Logger), hasLogger: hasLogger,
 	}
 	if client.conn, err = newConn(c, placeTimeout, client.warnings, client.tracing); err != nil {
