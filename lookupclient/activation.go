@@ -45,7 +45,7 @@ func (stoppedError) Unwrap() error { return ErrStopRequested }
 
 // Activation is the running instance of one identity on the member that was chosen to own it.
 type Activation struct {
-	activationView
+	activationView //lint:ignore U1000 private.Of uses its promoted method
 
 	// Identity is the activated identity, and Epoch is its fencing token. Send Epoch to every
 	// resource that the activation changes. The resource must reject smaller epochs.

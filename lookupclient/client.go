@@ -26,7 +26,7 @@ const BatchMax = apiv1.BatchMax
 
 // Client looks up, places and removes identities in one cluster. It is safe for concurrent use.
 type Client struct {
-	clientView
+	clientView //lint:ignore U1000 private.Of uses its promoted method
 
 	config       *Config       // with its defaults; never changes
 	placeTimeout time.Duration // replaces config.Timeout for calls that may place an identity

@@ -21,7 +21,7 @@ import (
 
 // MemberConfig configures a [Member].
 type MemberConfig struct {
-	memberConfigView
+	memberConfigView //lint:ignore U1000 private.Of uses its promoted method
 
 	// Name identifies the member, and is required. Keep it stable across restarts, so that the
 	// member is chosen again for the identities that it had. If two processes use the same name,
@@ -131,7 +131,7 @@ func (c *MemberConfig) validate() error {
 // activations before another member can be chosen, and rejoins as a new incarnation. It is safe for
 // concurrent use.
 type Member struct {
-	memberView
+	memberView //lint:ignore U1000 private.Of uses its promoted method
 
 	client             *memberClient
 	config             MemberConfig // never changes

@@ -18,6 +18,8 @@
 //
 // Another package then calls private.Of(member).IsLingering(). The compiler checks that call, and an editor's
 // "go to definition" finds the method. Applications cannot make the call, because this package is internal.
+//
+// staticcheck sees no use of the embedded field, so that field needs a directive that ignores the check U1000.
 package private
 
 // View declares V as the private view of the struct that embeds it. A View is empty, so it takes no memory, and

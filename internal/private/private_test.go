@@ -8,8 +8,8 @@ import (
 )
 
 type box[T any] struct {
-	boxView[T]
-	value T
+	boxView[T] //lint:ignore U1000 private.Of uses its promoted method
+	value      T
 }
 
 type boxView[T any] = private.View[privateBox[T]]
