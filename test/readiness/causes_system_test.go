@@ -59,10 +59,13 @@ func dropEntries(c *cluster) (*proctest.Server, func()) {
 	return c.follower, c.heal
 }
 
+// restartWithoutEntries gives the server a new address. With the old one, it could find its registration
+// in its own log, and would need no further entry.
 func restartWithoutEntries(c *cluster) (*proctest.Server, func()) {
 	c.follower.Kill()
 	dropEntries(c)
-	c.follower.Restart()
+	c.follower.Admin = c.Address()
+	c.follower.Restart("--http-addr", c.follower.Admin)
 	return c.follower, c.heal
 }
 
