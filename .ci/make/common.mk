@@ -41,6 +41,11 @@ export TEST_SEED
 # $(call tests,FILES,CONDITION) is a pattern for the tests in FILES that meet a condition of awk.
 tests = ^($(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p' $(1) | awk '$(2)' | paste -s -d '|' -))$$
 
+# PARTS=n makes a target run only one in n of its tests, and the commit chooses which. IN_PART is that choice
+# as a condition of awk, for a list with one item in each line.
+PARTS  ?= 1
+IN_PART = (NR + $(TEST_SEED)) % $(PARTS) == 0
+
 # $(call packages-with,REGEXP,FILES) lists the packages in which one of the files matches.
 packages-with = $(patsubst %/,github.com/berth/berth/%,$(dir $(shell git grep --untracked -lE '$(1)' -- '$(2)')))
 

@@ -1,6 +1,6 @@
 # Fault tests, simulations and mutants.
 
-.PHONY: model determinism sim seeds overlap partitions jepsen sites soak faults mutants
+.PHONY: model determinism sim seeds quick-seeds overlap partitions jepsen sites soak faults mutants
 
 HOURS ?= 1
 SEED  ?= 0
@@ -19,6 +19,10 @@ sim: ## Faults: simulate clusters in virtual time: SEEDS seeds starting at FIRST
 
 seeds: ## Faults: run 25 simulation seeds derived from this commit; COUNT=n runs fewer
 	@$(MAKE) --no-print-directory sim SEEDS=$(or $(COUNT),25) FIRST=$(TEST_SEED) UNTIL=6s
+
+# make sim first compiles everything again, with a patched runtime that makes a seed decide the scheduling too.
+quick-seeds: ## Faults: like seeds, but with Go's own runtime: much quicker to build, though a failure may not repeat
+	$(GO) test -count=1 -vet=off -cpu 1 -v -run '^TestSeeds$$' ./jepsen-lite/internal/sim -seeds $(or $(COUNT),25) -first $(TEST_SEED) -until 6s
 
 overlap: ## Faults: stop and kill members 1,000 times, and check that no identity has two owners: about 10 minutes
 	TEST_LONG=1 $(GO) test -count=1 ./lookupclient/internal/integration -run TestOverlap_Stopped -v -timeout 60m -overlap.rounds 1000

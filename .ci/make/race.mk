@@ -2,9 +2,6 @@
 
 .PHONY: race race-full race-build
 
-# PARTS=n divides the tests that start clusters into n parts, and the commit chooses one.
-PARTS ?= 1
-
 # The race run skips test/architecture and the pure core, which starts no goroutines (that suite checks that).
 ALONE := $(addprefix github.com/berth/berth/,test/architecture fsm placement raftnode/lease snapshot)
 RACED  = $(filter-out $(ALONE),$(ALL))
@@ -13,7 +10,13 @@ RACED  = $(filter-out $(ALONE),$(ALL))
 # function or a server. Tests in other packages still run its code under the detector.
 STARTS     := ^\s*go [a-zA-Z]|\.Go\(|AfterFunc\(|NewServer\(|(node|lookup)test\.
 CONCURRENT  = $(call packages-with,$(STARTS),*.go)
-race race-build: RACED = $(filter $(CONCURRENT),$(filter-out $(ALONE),$(ALL)))
+
+# With PARTS=n, it runs one in n of the packages, because compiling their tests costs more than running them.
+# The tests of the client, the server and the agent are always among them, and cover most of the others' code.
+# Another digit of the seed chooses the packages. With IN_PART, a package would always run the same few tests.
+CENTRAL := $(addprefix github.com/berth/berth/,lookupclient/internal/integration raftnode cmd/internal/agent)
+OTHERS   = $(filter $(CONCURRENT),$(filter-out $(ALONE) $(CENTRAL),$(ALL)))
+race race-build: RACED = $(CENTRAL) $(shell printf '%s\n' $(OTHERS) | awk '(NR + int($(TEST_SEED) / $(PARTS))) % $(PARTS) == 0')
 
 # The tests that start whole clusters take most of the race run, and most races show in many of them.
 CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient/internal/integration lookupclient/lookuptest lookupclient/contract \
@@ -27,11 +30,11 @@ race: RACE := -short -timeout 20m
 race: SLOW_PART = $(if $(SLOW),$(shell $(SCRIPTS)/slow-tests $(SLOW) $(TEST_SEED) $(RACED)))
 race-full: RACE := -timeout 2h
 race-full: export TEST_LONG := 1
-race: ## Daily: run the short tests with the race detector; PARTS=n runs one in n of those that start clusters; SLOW=n adds one in n of the slow ones
+race: ## Daily: run the short tests with the race detector; PARTS=n runs one in n of the packages, and of the tests that start clusters; SLOW=n adds one in n of the slow ones
 race-full: ## Tests: run all tests of `make test-long` with the race detector
 race race-full:
 	@echo "go test -race $(RACE)"
-	@$(SCRIPTS)/race $(ATONCE) $(RACE) -skip '$(call tests,$(CLUSTER_TESTS),(NR + $(TEST_SEED)) % $(PARTS) != 0)' $(RACED)
+	@$(SCRIPTS)/race $(ATONCE) $(RACE) -skip '$(call tests,$(CLUSTER_TESTS),!($(IN_PART)))' $(RACED)
 	$(if $(SLOW_PART),$(SCRIPTS)/race $(ATONCE) -timeout 1h $(SLOW_PART))
 	@# The one test of the pure core in which readers and the writer share the index.
 	@grep -q '^func $(SHARED_INDEX)(' snapshot/*_test.go || { echo "$(SHARED_INDEX) is missing from ./snapshot"; exit 1; }

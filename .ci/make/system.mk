@@ -2,8 +2,8 @@
 
 # The suites of test-system. Those that mostly wait run two at a time, the longest first. The others
 # load the machine, or have members that keep their leases only if they get CPU time.
-WAITING_SUITES := test-database test-faultapp test-state test-protoactor test-etcd test-examples test-node test-differential test-tools
-BUSY_SUITES    := test-load test-console test-root test-runner test-balancers test-agent-race
+WAITING_SUITES := test-database test-state test-fencing test-faultapp test-protoactor test-etcd test-examples test-node test-differential test-tools
+BUSY_SUITES    := test-load test-console test-agent test-root test-runner test-balancers test-agent-race
 
 .PHONY: test-system $(WAITING_SUITES) $(BUSY_SUITES) testdrivers drivertools agenttools statetools ci-tools databases database-faults
 
@@ -36,9 +36,10 @@ timed-%:
 
 # The fault runner's test process forwards every frame of its cluster. Beside other packages' tests, it
 # can get too little CPU time for an election.
-test-root: FILES = $(filter-out ./$(RUNNER)/%,$(SYSTEM_FILES))
 test-runner: FILES = $(filter ./$(RUNNER)/%,$(SYSTEM_FILES))
-test-root test-runner: # the parts of test-system that run the root module's system tests
+test-agent: FILES = $(filter ./test/agent/% ./test/samples/%,$(SYSTEM_FILES))
+test-root: FILES = $(filter-out ./$(RUNNER)/% ./test/agent/% ./test/samples/%,$(SYSTEM_FILES))
+test-agent test-root test-runner: # the parts of test-system that run the root module's system tests; test-agent has the manual's samples too
 	$(call strict,.) -timeout 1h $(ATONCE) -tags system -run '$(call tests,$(FILES),1)' $(sort $(dir $(FILES)))
 
 test-balancers: # the part of test-system that runs clusters behind HAProxy and nginx
@@ -66,10 +67,16 @@ test-differential: # the part of test-system that compares applications with and
 test-etcd: ## Tests: run the part of test-system that tests the etcd store against a real etcd, which it builds
 	$(call strict,$(ETCD)) -tags system -parallel 8 -timeout 20m .
 
-testdrivers: test-database test-load test-faultapp test-examples # the parts of test-system that use real databases
+testdrivers: test-fencing test-database test-load test-faultapp test-examples # the parts of test-system that use real databases
 
-test-database: drivertools # fencing and sqlstate
-	$(call strict,$(DRIVERS)) . ./once
+# CI runs these on every commit. They check that each database rejects an old owner's writes.
+FENCING := ^Test(Fence|Claim|Contract|Lua|SQL|Redis|Table_|Store$$)
+
+test-fencing: drivertools
+	$(call strict,$(DRIVERS)) -run '$(FENCING)' .
+
+test-database: drivertools # the other tests of sqlstate
+	$(call strict,$(DRIVERS)) -skip '$(FENCING)' . ./once
 
 test-load: drivertools # services under load
 	$(call strict,$(DRIVERS)) ./bench
