@@ -45,16 +45,24 @@ type plugin struct {
 }
 
 var (
-	messages = plugin{tool: "protoc-gen-go", options: "module=" + module}
-	services = plugin{tool: "protoc-gen-go-grpc", options: "module=" + module}
+	messages = plugin{tool: "google.golang.org/protobuf/cmd/protoc-gen-go", options: "module=" + module}
+	services = plugin{tool: "google.golang.org/grpc/cmd/protoc-gen-go-grpc", options: "module=" + module}
 	gateway  = plugin{
-		tool:    "protoc-gen-grpc-gateway",
+		tool:    "github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-grpc-gateway",
 		options: "module=" + module + ",standalone=true",
 		dir:     "raftnode/internal/httpapi/gateway",
 		edit:    renamePackage("gateway"),
 	}
-	openAPI = plugin{tool: "protoc-gen-openapiv3", dir: "raftnode/internal/httpapi/gateway", edit: completeOpenAPI}
-	grains  = plugin{tool: "protoc-gen-go-grain", options: "module=" + module, home: "lookupclient/protoactor"}
+	openAPI = plugin{
+		tool: "github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv3",
+		dir:  "raftnode/internal/httpapi/gateway",
+		edit: completeOpenAPI,
+	}
+	grains = plugin{
+		tool:    "github.com/asynkron/protoactor-go/protobuf/protoc-gen-go-grain",
+		options: "module=" + module,
+		home:    "lookupclient/protoactor",
+	}
 )
 
 var jobs = []job{
@@ -156,7 +164,8 @@ func (p plugin) run(root string, request *pluginpb.CodeGeneratorRequest) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command("go", "tool", p.tool)
+	// go tool would ignore CI's compiler flags, and so compile the standard library a second time.
+	cmd := exec.Command("go", "run", p.tool)
 	if p.home != "" {
 		cmd.Dir = filepath.Join(root, p.home)
 	}
