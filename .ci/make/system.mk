@@ -3,7 +3,7 @@
 # The suites of test-system. Those that mostly wait run two at a time, the longest first. The others
 # load the machine, or have members that keep their leases only if they get CPU time.
 WAITING_SUITES := test-database test-state test-fencing test-faultapp test-protoactor test-etcd test-examples test-node test-differential test-tools
-BUSY_SUITES    := test-load test-console test-agent test-root test-runner test-balancers test-agent-race
+BUSY_SUITES    := test-load test-console test-agent test-samples test-root test-runner test-balancers test-agent-race
 
 .PHONY: test-system $(WAITING_SUITES) $(BUSY_SUITES) testdrivers drivertools agenttools statetools ci-tools databases database-faults
 
@@ -37,9 +37,10 @@ timed-%:
 # The fault runner's test process forwards every frame of its cluster. Beside other packages' tests, it
 # can get too little CPU time for an election.
 test-runner: FILES = $(filter ./$(RUNNER)/%,$(SYSTEM_FILES))
-test-agent: FILES = $(filter ./test/agent/% ./test/samples/%,$(SYSTEM_FILES))
+test-agent: FILES = $(filter ./test/agent/%,$(SYSTEM_FILES))
+test-samples: FILES = $(filter ./test/samples/%,$(SYSTEM_FILES))
 test-root: FILES = $(filter-out ./$(RUNNER)/% ./test/agent/% ./test/samples/%,$(SYSTEM_FILES))
-test-agent test-root test-runner: # the parts of test-system that run the root module's system tests; test-agent has the manual's samples too
+test-agent test-samples test-root test-runner: # the parts of test-system that run the root module's system tests
 	$(call strict,.) -timeout 1h $(ATONCE) -tags system -run '$(call tests,$(FILES),1)' $(sort $(dir $(FILES)))
 
 test-balancers: # the part of test-system that runs clusters behind HAProxy and nginx
