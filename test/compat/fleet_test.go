@@ -13,7 +13,7 @@ import (
 
 const (
 	// fleetUsers is the number of concurrent users of a fleet, and keysPerUser how many keys each of them has.
-	// So many keys give each instance some.
+	// With this many keys, each instance owns some of them.
 	fleetUsers, keysPerUser = 2, 8
 	// userPause is the time between a user's requests. The load of all checks shares the machine.
 	userPause = 40 * time.Millisecond
