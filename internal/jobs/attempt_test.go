@@ -245,3 +245,21 @@ func TestAlarmTime(t *testing.T) {
 		want(w, "for a later job", AlarmTime(later.UnixMilli()).UnixMilli(), later.UnixMilli())
 	})
 }
+
+func TestQueueDrain_FinishesOnlyRunningJobs(t *testing.T) {
+	runWorld(t, func(w *world) {
+		w.job = takes(5 * time.Second)
+		w.schedule(chat, "work", 0)
+		drained := w.owner(chat).queue.Drain()
+		w.schedule(chat, "work", time.Second)
+		w.schedule(wallet, "work", time.Second)
+		pass(4 * time.Second)
+		want(w, "is drained during the job", isClosed(drained), false)
+		pass(time.Second)
+		want(w, "is drained", isClosed(drained), true)
+		pass(time.Minute)
+		want(w, "results", len(w.row(chat).results), 1)
+		want(w, "results of another key", len(w.row(wallet).results), 1)
+		want(w, "moves", len(w.moves), 0)
+	})
+}

@@ -56,6 +56,7 @@ type Queue struct {
 	timer    *time.Timer // nil until an entry has to wait
 	isMoving bool
 	isClosed bool
+	drained  chan struct{} // nil until Drain is called
 }
 
 // entry is the queue's copy of an [Entry].
@@ -109,6 +110,30 @@ func (q *Queue) Close() {
 	q.isClosed = true
 	if q.timer != nil {
 		q.timer.Stop()
+	}
+}
+
+// Drain begins the graceful stop of this key alone: its running jobs finish, and no other job starts. It returns
+// a channel that is closed once no job is running. The caller must then stop the key, at the latest after its own
+// time limit. Messages are delivered until then. Drain does not block, and later calls return the same channel.
+func (q *Queue) Drain() <-chan struct{} {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.drained == nil {
+		q.drained = make(chan struct{})
+		q.signalIfDrained()
+	}
+	return q.drained
+}
+
+func (q *Queue) signalIfDrained() {
+	if q.drained == nil || slices.ContainsFunc(q.entries, func(e *entry) bool { return e.own.cancel != nil }) {
+		return
+	}
+	select {
+	case <-q.drained:
+	default:
+		close(q.drained)
 	}
 }
 
@@ -220,6 +245,8 @@ func (q *Queue) begin(e *entry, l *lane) {
 	case e.IsMessage():
 		messages := q.messagesOf(e.route())
 		q.start(l, "", func(ctx context.Context) error { return q.deliver(ctx, messages) })
+	case q.drained != nil:
+		l.pause(recoveryDelay)
 	case !q.key.HasJob(e.Name):
 		l.pause(outageBackoffMax)
 		q.observeUnknownName(e.Entry)
@@ -309,6 +336,7 @@ func (q *Queue) start(l *lane, token string, attempt func(ctx context.Context) e
 		} else {
 			l.pause(retryPause)
 		}
+		q.signalIfDrained()
 		q.plan()
 	}()
 }
