@@ -230,7 +230,7 @@ type hostedKey struct {
 
 // Hold runs an attempt as a subscriber. A subscriber takes no turn, has no HandlerTimeout, and keeps the activation
 // from being idle only while it runs.
-func (k hostedKey) Hold(ctx context.Context, work func(ctx context.Context) error) error {
+func (k hostedKey) Hold(ctx context.Context, _ bool, work func(ctx context.Context) error) error {
 	a := k.a
 	if err := a.awaitConfirmation(ctx); err != nil {
 		return err

@@ -271,7 +271,7 @@ func (o *owner) store(change func(*row)) error {
 	return nil
 }
 
-func (o *owner) Hold(ctx context.Context, work func(context.Context) error) error {
+func (o *owner) Hold(ctx context.Context, _ bool, work func(context.Context) error) error {
 	if o.ctx.Err() != nil {
 		return o.ctx.Err()
 	}

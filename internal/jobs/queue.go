@@ -325,7 +325,7 @@ func (q *Queue) start(l *lane, token string, attempt func(ctx context.Context) e
 		// the next delivery.
 		defer q.runner.countAttempts(-1)
 		defer cancel(nil)
-		err := q.key.Hold(ctx, attempt)
+		err := q.key.Hold(ctx, token == "", attempt)
 
 		q.mu.Lock()
 		defer q.mu.Unlock()

@@ -17,7 +17,10 @@ type Key interface {
 	Row
 	// Hold calls work, and keeps the key from being idle meanwhile. It cancels work's context as soon as
 	// the key begins to stop. If the key has stopped, it returns an error instead.
-	Hold(ctx context.Context, work func(ctx context.Context) error) error
+	//
+	// isDelivery indicates that work delivers messages, and returns an error unless they have arrived. Hold
+	// may refuse such work. The runner then calls it again after a pause, and counts no failure.
+	Hold(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error
 	// Move sets the key's alarm for a time, and stops the key.
 	Move(wakeAt time.Time)
 }

@@ -77,7 +77,7 @@ type linkedKey struct {
 	activation *lookupclient.Activation
 }
 
-func (k linkedKey) Hold(ctx context.Context, work func(ctx context.Context) error) error {
+func (k linkedKey) Hold(ctx context.Context, _ bool, work func(ctx context.Context) error) error {
 	r, a := k.run, k.activation
 	select {
 	// An alarm can activate a key before Join has returned, and so before r.member is set.
