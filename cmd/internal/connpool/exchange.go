@@ -45,6 +45,9 @@ func (c *conn) roundTrip(req *http.Request, leave func(responded bool)) (*http.R
 	_ = c.socket.SetReadDeadline(time.Time{})
 	x.body, c.rest = resp.Body, restAfter(resp)
 	x.keepAlive = !resp.Close && !req.Close && resp.StatusCode >= http.StatusOK
+	if resp.Close && !req.Close {
+		c.pool.recordAnnouncedClose()
+	}
 	switch {
 	case resp.StatusCode == http.StatusSwitchingProtocols && isUpgrade(resp.Header):
 		if !x.upload.await(ctx, c.pool.Timeout) { // the new protocol begins after the body

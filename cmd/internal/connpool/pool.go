@@ -39,6 +39,7 @@ type Pool struct {
 	pausedUntil  time.Time
 	keepsIdle    bool // the service has left an idle connection open
 	restWasClean bool // a connection has rested, and got no body
+	keepAlive    keepAlive
 	backlog      backlog
 	unread       map[net.Conn]time.Time // new connections, and by when the service should read each
 	crowdedUntil time.Time

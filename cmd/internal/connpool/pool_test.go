@@ -283,7 +283,7 @@ func TestPool_ReusesAtOrdinaryRates(t *testing.T) {
 	}
 }
 
-// However long a service has kept its connections so far, it may close the next one during a request.
+// A connection that stayed open for less than idleTimeout does not prove a long keep-alive timeout.
 func TestPool_PostGetsOnlyJustUsedConnection(t *testing.T) {
 	for idle, wantDials := range map[time.Duration]int64{19 * time.Millisecond: 0, 20 * time.Millisecond: 1, 700 * time.Millisecond: 1} {
 		synctest.Test(t, func(t *testing.T) {

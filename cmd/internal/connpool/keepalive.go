@@ -1,0 +1,43 @@
+package connpool
+
+import "time"
+
+// longIdle leaves half of [idleTimeout] as a margin, for a busy service that reads a request late.
+const longIdle = idleTimeout / 2
+
+// keepAlive learns how long a connection may have been idle, if it is to carry a request that the
+// pool cannot repeat, such as a POST. That request fails if the service closes the connection just
+// then: after its keep-alive timeout, when a worker exits, or when work that followed the last
+// response fails.
+//
+// The limit begins at [shortIdle], and rises to [longIdle] once the service has left a connection
+// open for the whole [idleTimeout]. That needs no pause in the load: the pool prefers the most
+// recent connection, so those that POSTs have passed over stay idle until they expire.
+//
+// The pool's mutex guards all fields.
+type keepAlive struct {
+	isLong bool // a connection has stayed open for idleTimeout
+	// isUnreliable means that the service has closed a connection without notice. That holds for the
+	// rest of its run, because the cause may recur, however many other connections stay open.
+	isUnreliable bool
+	// announcedClose is the time of the latest response with Connection: close. A worker that is about
+	// to exit sends that header, and may no longer read its idle connections.
+	announcedClose time.Time
+}
+
+// recordCheck learns from a connection that was idle for some time. err is nil if it was still usable.
+func (k *keepAlive) recordCheck(idle time.Duration, err error) {
+	if err != nil {
+		k.isUnreliable = true
+	} else if idle >= idleTimeout {
+		k.isLong = true
+	}
+}
+
+// idleLimit returns the limit for a connection whose last response arrived at lastRead.
+func (k *keepAlive) idleLimit(lastRead time.Time) time.Duration {
+	if k.isLong && !k.isUnreliable && lastRead.After(k.announcedClose) {
+		return longIdle
+	}
+	return shortIdle
+}

@@ -1,0 +1,204 @@
+package connpool
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// This file tests which connections a POST gets. The pool cannot repeat a POST, so it must not send
+// one on a connection that the service is about to close.
+
+// checkablePipe is a pipe, for virtual time, whose close [conn.checkIdle] can see on a real socket.
+type checkablePipe struct {
+	net.Conn
+	socket *os.File
+}
+
+func (c checkablePipe) SyscallConn() (syscall.RawConn, error) { return c.socket.SyscallConn() }
+
+// closeDelay is how long a service ignores a connection before the pool can see the close.
+const closeDelay = 5 * time.Millisecond
+
+// keepAliveService closes each connection that has been idle for its keep-alive timeout.
+//
+// After the path /close, it closes that connection without notice. After the path /recycle, its
+// worker announces a close, reads no further request, and exits 200 ms later, as gunicorn's does.
+type keepAliveService struct {
+	keepAlive time.Duration
+
+	mu       sync.Mutex
+	recycles int
+}
+
+func (s *keepAliveService) worker() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.recycles
+}
+
+func (s *keepAliveService) serve(conn net.Conn) {
+	worker := s.worker()
+	for in := bufio.NewReader(conn); ; {
+		req, err := http.ReadRequest(in)
+		if err != nil {
+			time.Sleep(closeDelay)
+			return
+		}
+		if s.worker() != worker {
+			time.Sleep(200 * time.Millisecond)
+			return
+		}
+		time.Sleep(time.Millisecond)
+		if req.URL.Path == "/recycle" {
+			s.mu.Lock()
+			s.recycles++
+			s.mu.Unlock()
+			_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+			return
+		}
+		_, _ = io.WriteString(conn, okResponse)
+		if req.URL.Path == "/close" {
+			time.Sleep(100 * time.Millisecond)
+			return
+		}
+		_ = conn.SetReadDeadline(time.Now().Add(s.keepAlive))
+	}
+}
+
+// withKeepAlive runs a test in virtual time, with a pool whose service is a [keepAliveService].
+func withKeepAlive(t *testing.T, keepAlive time.Duration, test func(*testing.T, *scriptedPool)) {
+	synctest.Test(t, func(t *testing.T) {
+		p, service := newScriptedPool(), &keepAliveService{keepAlive: keepAlive}
+		p.Unread = func(net.Conn) int { return 0 }
+		p.Dial = func(context.Context, string, string) (net.Conn, error) {
+			fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+			if err != nil {
+				return nil, err
+			}
+			socket := os.NewFile(uintptr(fds[0]), "agent")
+			t.Cleanup(func() { _ = socket.Close() })
+			near, far := net.Pipe()
+			p.dials.Add(1)
+			go func() {
+				service.serve(far)
+				_, _ = syscall.Close(fds[1]), far.Close()
+			}()
+			return checkablePipe{near, socket}, syscall.SetNonblock(fds[0], true)
+		}
+		test(t, p)
+		time.Sleep(2 * idleTimeout) // all connections close
+	})
+}
+
+// post sends a request that must succeed, and reports whether it has reused a connection.
+func (p *scriptedPool) post(t *testing.T, path string) (reused bool) {
+	t.Helper()
+	dials := p.dials.Load()
+	resp, err := p.RoundTrip(httptest.NewRequest("POST", path, nil))
+	if err != nil {
+		t.Errorf("POST %s: %v", path, err)
+		return false
+	}
+	_, _ = io.Copy(io.Discard, resp.Body)
+	return p.dials.Load() == dials
+}
+
+func (p *scriptedPool) postTogether(t *testing.T, requests int) {
+	var all sync.WaitGroup
+	for range requests {
+		all.Go(func() { p.post(t, "/") })
+	}
+	all.Wait()
+}
+
+// leaveIdle sends a request, and waits until the pool has closed its connection.
+func (p *scriptedPool) leaveIdle(t *testing.T, path string) {
+	p.post(t, path)
+	time.Sleep(2 * idleTimeout)
+}
+
+func TestPost_ReusesForLongerOnceServiceKeepsConnections(t *testing.T) {
+	for idle, want := range map[time.Duration]bool{20 * time.Millisecond: true, 499 * time.Millisecond: true, 500 * time.Millisecond: false} {
+		withKeepAlive(t, time.Minute, func(t *testing.T, p *scriptedPool) {
+			p.leaveIdle(t, "/")
+			p.post(t, "/")
+			time.Sleep(idle)
+			if got := p.post(t, "/"); got != want {
+				t.Errorf("after %v: got a reused connection: %v, want %v", idle, got, want)
+			}
+		})
+	}
+}
+
+// The responses to requests that share a statement arrive together, and so do the next requests.
+func TestPost_LearnsUnderLoad(t *testing.T) {
+	withKeepAlive(t, time.Minute, func(t *testing.T, p *scriptedPool) {
+		for round := range 60 {
+			if round == 30 {
+				p.dials.Store(0)
+			}
+			p.postTogether(t, 4)
+			time.Sleep(40 * time.Millisecond)
+		}
+		if got := p.dials.Load(); got != 0 {
+			t.Errorf("got %d new connections after the first second, want none", got)
+		}
+	})
+}
+
+// Each request arrives just as the service gives up the previous request's connection.
+func TestPost_SurvivesShortKeepAlive(t *testing.T) {
+	for _, keepAlive := range []time.Duration{20 * time.Millisecond, 100 * time.Millisecond, 490 * time.Millisecond, time.Second} {
+		withKeepAlive(t, keepAlive, func(t *testing.T, p *scriptedPool) {
+			for begin := time.Now(); time.Since(begin) < 3*idleTimeout; time.Sleep(keepAlive + closeDelay/2) {
+				p.post(t, "/")
+			}
+		})
+	}
+	withKeepAlive(t, 0, func(t *testing.T, p *scriptedPool) {
+		for range 30 {
+			p.post(t, "/")
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+}
+
+// A service that closes only some connections early also leaves many open for a second.
+func TestPost_UnannouncedCloseEndsLongerReuse(t *testing.T) {
+	for _, paths := range [][]string{{"/", "/close"}, {"/close", "/"}, {"/", "/close", "/"}} {
+		withKeepAlive(t, time.Minute, func(t *testing.T, p *scriptedPool) {
+			for _, path := range paths {
+				p.leaveIdle(t, path)
+				time.Sleep(reusePause)
+			}
+			p.post(t, "/")
+			if !p.post(t, "/") {
+				t.Errorf("after %q: got a new connection, want the one that has just been used", paths)
+			}
+			time.Sleep(shortIdle)
+			if p.post(t, "/") {
+				t.Errorf("after %q: got a connection that was idle for %v, want a new one", paths, shortIdle)
+			}
+		})
+	}
+}
+
+func TestPost_AvoidsRecycledWorker(t *testing.T) {
+	withKeepAlive(t, time.Minute, func(t *testing.T, p *scriptedPool) {
+		p.leaveIdle(t, "/")
+		p.postTogether(t, 3)
+		time.Sleep(50 * time.Millisecond)
+		p.post(t, "/recycle")
+		p.postTogether(t, 3)
+	})
+}
