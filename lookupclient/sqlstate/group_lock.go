@@ -10,7 +10,7 @@ import (
 	"github.com/berth/berth/lookupclient/internal/sqlpool"
 )
 
-// This file decides what a grouped row does if it meets a lock.
+// This file decides what a row does with Options.GroupCommit if it meets a lock.
 //
 // At first it joins later groups, with backoff. If each such row waited in the database, a few would take
 // all connections. But a lock that always has a queue goes only to a statement that waits. So after

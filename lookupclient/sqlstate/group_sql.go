@@ -15,12 +15,40 @@ import (
 // lock_timeout limits that wait, and any that an application's trigger or index adds.
 // group_lock.go has the exception: a row that keeps losing its lock waits for it.
 
+// inGroupStatement returns one of these statements for the table.
+func (t *table) inGroupStatement(statement string) string {
+	return strings.ReplaceAll(statement, defaultTable, postgres.quote+t.name+postgres.quote)
+}
+
+// isPlainTable is true if nothing in the database runs for each statement or transaction on the table. A foreign key
+// has triggers, a view has a rule, and a further column can have a default such as now().
+//
+// A statement gets its locks before it takes its snapshot, so it sees a trigger that was added while it waited. That
+// holds only for READ COMMITTED.
+const isPlainTable = `(SELECT relkind = 'r' AND relnatts = 4
+		AND NOT (relhastriggers OR relhasrules OR relrowsecurity OR relhassubclass)
+		AND current_setting('transaction_isolation') = 'read committed'
+	FROM pg_catalog.pg_class WHERE oid = 'berth_state'::regclass)`
+
+// groupCheck returns whether a statement of withTableCheck can succeed.
+const groupCheck = `SELECT ` + isPlainTable + ` AND has_function_privilege('set_config(text, text, boolean)', 'EXECUTE')`
+
+// tableCheck marks the place of a condition that is evaluated before any row is read.
+const tableCheck = "/* table check */"
+
+// withTableCheck returns a statement that fails unless the table is plain. To change no row would not do, because a
+// trigger FOR EACH STATEMENT fires even then. Plain SQL cannot raise an error, so an invalid cast does.
+func withTableCheck(statement string) string {
+	const condition = `AND (CASE WHEN ` + isPlainTable + ` THEN 'true' ELSE 'berth stops sharing statements on this table' END)::boolean`
+	return strings.Replace(statement, tableCheck, condition, 1)
+}
+
 // groupInput starts the statements that change rows. n is a row's position in the array, and $2 is
 // the lock_timeout in milliseconds.
 const groupInput = `WITH input AS (
 	SELECT * FROM ROWS FROM (json_to_recordset($1::text::json) AS (identity text, epoch bigint, version bigint, value text))
 		WITH ORDINALITY AS t (identity, epoch, version, value, n)
-	WHERE (SELECT set_config('lock_timeout', $2::text, true)) IS NOT NULL
+	WHERE (SELECT set_config('lock_timeout', $2::text, true)) IS NOT NULL ` + tableCheck + `
 )`
 
 const (
@@ -95,7 +123,8 @@ const (
 const groupLoad = `SELECT json_agg((
 	SELECT json_build_object('epoch', epoch, 'version', version, 'value', value::text) FROM berth_state
 	WHERE identity = input.identity AND coalesce(octet_length(value::text), 0) <= $2
-) ORDER BY n)::text FROM json_array_elements_text($1::text::json) WITH ORDINALITY AS input (identity, n)`
+) ORDER BY n)::text FROM json_array_elements_text($1::text::json) WITH ORDINALITY AS input (identity, n)
+WHERE true ` + tableCheck
 
 // groupRow is an element of these statements' JSON arrays.
 type groupRow struct {

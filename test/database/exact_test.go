@@ -70,8 +70,7 @@ func TestOnce_RejectsAnAlteredResult(t *testing.T) {
 	o.wantSold(0)
 }
 
-// A pool passes each request's user to a trigger. A shared statement has no such user, so this is why
-// GroupCommit is no default.
+// A pool passes each request's user to a trigger. A shared statement would have no such user.
 func TestStore_PoolGetsEachContext(t *testing.T) {
 	type userKey struct{}
 	const keys = 40

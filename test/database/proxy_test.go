@@ -18,6 +18,8 @@ type proxy struct {
 	cutAt atomic.Pointer[func(packet []byte) bool]
 	// held gets a function that sends that packet, and waits until the server has responded or closed.
 	held chan func()
+	// dropAt reports whether to drop a packet of the client, which then waits in vain. Nil drops nothing.
+	dropAt atomic.Pointer[func(packet []byte) bool]
 
 	// opened and closed count the connections.
 	opened, closed atomic.Int64
@@ -69,6 +71,9 @@ func (p *proxy) relay(ctx context.Context, client net.Conn, socket string) {
 	}()
 	pump(client, func(packet []byte) error {
 		if number <= p.silentUpTo.Load() {
+			return nil
+		}
+		if drop := p.dropAt.Load(); drop != nil && (*drop)(packet) {
 			return nil
 		}
 		if cut := p.cutAt.Load(); cut == nil || !(*cut)(packet) || !p.cutAt.CompareAndSwap(cut, nil) {

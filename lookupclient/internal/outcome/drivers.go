@@ -45,6 +45,9 @@ func IsLockTimeout(err error) bool { return hasCode(err, []string{"55P03"}) }
 // IsDuplicate reports whether PostgreSQL has rejected a table, a type or a key because it exists.
 func IsDuplicate(err error) bool { return hasCode(err, []string{"42P07", "42710", "23505"}) }
 
+// IsDenied reports whether PostgreSQL has rejected a statement because the role lacks a privilege.
+func IsDenied(err error) bool { return hasCode(err, []string{"42501"}) }
+
 // IsMissingTable reports whether PostgreSQL has not found a table.
 func IsMissingTable(err error) bool { return hasCode(err, []string{"42P01"}) }
 

@@ -1,0 +1,145 @@
+package sqlstate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"sync/atomic"
+
+	"github.com/berth/berth/lookupclient/internal/ctxlog"
+	"github.com/berth/berth/lookupclient/internal/outcome"
+	"github.com/berth/berth/lookupclient/internal/sqlpool"
+)
+
+// This file decides whether a State without options may share statements. It may unless one of these could tell
+// which rows have shared one:
+//
+//   - A wrapper of the pool or the driver, which sees the arguments of each statement.
+//   - A hook or a tracer that reads a value from the context, such as a tenant. No driver lists its hooks, so the
+//     context itself records that it was read.
+//   - The table, for example through a trigger. See isPlainTable.
+//
+// Open checks all three. Each shared statement checks the last two again, because they can change.
+
+// groupGuard ends the sharing of statements once it could be observed. It is safe for concurrent use.
+type groupGuard struct {
+	db        *sqlpool.DB
+	table     *table
+	isStopped atomic.Bool
+}
+
+// newGroupGuard returns nil if a shared statement could already be observed.
+func newGroupGuard(ctx context.Context, db *sqlpool.DB, table *table) (*groupGuard, error) {
+	lifetime, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	var hasHook atomic.Bool
+	watched := watchValues(lifetime, ctx, func(key any) any {
+		if !isKeyOfDialer(key) {
+			hasHook.Store(true)
+		}
+		return ctx.Value(key)
+	})
+
+	g := &groupGuard{db: db, table: table}
+	isPlain, err := g.hasPlainPath(watched)
+	switch {
+	case mayConcernOneRow(err): // the role may not read the catalog, or the server only resembles PostgreSQL
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case !isPlain || hasHook.Load():
+		return nil, nil
+	}
+	return g, nil
+}
+
+// isKeyOfDialer reports whether a key belongs to package net, which reads the context of each new connection.
+func isKeyOfDialer(key any) bool {
+	return key != nil && reflect.TypeOf(key).PkgPath() == "internal/nettrace"
+}
+
+// hasPlainPath reports whether statements go directly to the driver, and from there to a plain table.
+func (g *groupGuard) hasPlainPath(ctx context.Context) (bool, error) {
+	return sqlpool.Run(ctx, g.db, func(c sqlpool.Conn) (isPlain bool, err error) {
+		if !c.IsPlainPostgres {
+			return false, nil
+		}
+		err = c.QueryRow(ctx, g.table.inGroupStatement(groupCheck)).Scan(&isPlain)
+		return isPlain, err
+	})
+}
+
+// allows reports whether statements may be shared. A nil guard, as with [Options.GroupCommit], always allows that.
+func (g *groupGuard) allows() bool { return g == nil || !g.isStopped.Load() }
+
+// stop lasts until the process ends. Otherwise the database would have to reject a statement now and then.
+func (g *groupGuard) stop(ctx context.Context, reason string) {
+	if !g.isStopped.Swap(true) {
+		const message = "identities no longer share statements, which lowers the rate of writes under load"
+		ctxlog.From(ctx).Warn(message, "table", g.table.name, "reason", reason)
+	}
+}
+
+// errObservable is the error of a shared statement that the guard has prevented or canceled.
+var errObservable = errors.New("a shared statement could be observed")
+
+// runGuarded runs a shared statement for the callers with the given contexts. ctx has none of their values. send
+// and isConclusive are those of [hedge]. After any error, each row needs its own statement.
+func runGuarded[T any](
+	ctx context.Context, g *groupGuard, callers []context.Context,
+	send func(context.Context) (T, error), isConclusive func(T) bool,
+) (T, error) {
+	var zero T
+	if !g.allows() { // the rows have queued before the guard stopped
+		return zero, errObservable
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var isObserved atomic.Bool
+	watched := watchValues(ctx, callers[0], func(key any) any {
+		for _, caller := range callers {
+			// A hook may rely on getting a value. The cancellation keeps the driver from sending the statement.
+			if value := caller.Value(key); value != nil {
+				isObserved.Store(true)
+				cancel()
+				g.stop(caller, fmt.Sprintf("a hook of the pool reads the context's value for a key of type %T", key))
+				return value
+			}
+		}
+		return nil // as in the statement of each caller
+	})
+
+	result, err := hedge(watched, send, isConclusive)
+	if isObserved.Load() {
+		return zero, errObservable
+	}
+	if mayConcernOneRow(err) {
+		// The cause is either one of the rows, or the statement's check of the table.
+		isPlain, err := g.hasPlainPath(watched)
+		if (err == nil && !isPlain) || outcome.IsDenied(err) {
+			g.stop(callers[0], "the table has changed, as by a new trigger, or the catalog is not readable")
+		}
+	}
+	return result, err
+}
+
+// watchValues returns a context that ends with lifetime, and gets its values from lookUp. It has the logger of
+// caller, because package sqlpool is no hook.
+func watchValues(lifetime, caller context.Context, lookUp func(key any) any) context.Context {
+	return ctxlog.With(watchedContext{lifetime, lookUp}, func() *slog.Logger { return ctxlog.From(caller) })
+}
+
+type watchedContext struct {
+	context.Context
+	lookUp func(key any) any
+}
+
+func (c watchedContext) Value(key any) any {
+	if value := c.Context.Value(key); value != nil { // package context finds the parent of a new context in this way
+		return value
+	}
+	return c.lookUp(key)
+}
