@@ -18,6 +18,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -146,13 +147,29 @@ func (k *Keys) Listener(l net.Listener, from Callers, protocols ...string) net.L
 	if k == nil {
 		return l
 	}
+	return k.listen(l, from, func([]string) []string { return protocols })
+}
+
+// MemberListener is like [Keys.Listener] for a member's port. It negotiates protocol with the callers that
+// offer it, and no protocol with the others, whatever they offer. k must not be nil.
+func (k *Keys) MemberListener(l net.Listener, protocol string) net.Listener {
+	return k.listen(l, Members, func(offered []string) []string {
+		if slices.Contains(offered, protocol) {
+			return []string{protocol}
+		}
+		return nil // crypto/tls would reject a caller that has no protocol in common
+	})
+}
+
+// listen wraps l with TLS. protocolsFor returns the server's protocols, given those of a caller.
+func (k *Keys) listen(l net.Listener, from Callers, protocolsFor func(offered []string) []string) net.Listener {
 	if from == Members && k.isServer {
 		l = newTurnListener(l, newTurns())
 	}
 	l = trackingListener{l, &k.open}
 	c := &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		raw := hello.Conn.(*trackedConn)
-		config := func() *tls.Config { return k.serverConfig(raw, from, protocols) }
+		config := func() *tls.Config { return k.serverConfig(raw, from, protocolsFor(hello.SupportedProtos)) }
 		if c, takesTurns := raw.Conn.(*turnConn); takesTurns {
 			return c.configInTurn(config)
 		}
@@ -227,10 +244,10 @@ func (k *Keys) Client(ctx context.Context, c net.Conn, address string, protocols
 // MemberClient is like [Keys.Client] for a connection to another member. A member's certificate
 // names no host, because its address changes. So the peer is accepted at any address if a server
 // would let it join. k must not be nil.
-func (k *Keys) MemberClient(ctx context.Context, c net.Conn) (net.Conn, error) {
+func (k *Keys) MemberClient(ctx context.Context, c net.Conn, protocols ...string) (net.Conn, error) {
 	a := &admission{need: requirement{x509.ExtKeyUsageClientAuth, role.Member}}
 	// admitPeer verifies the chain. The default verification needs a host name.
-	return k.handshake(ctx, c, k.current(), a, &tls.Config{InsecureSkipVerify: true})
+	return k.handshake(ctx, c, k.current(), a, &tls.Config{InsecureSkipVerify: true, NextProtos: protocols})
 }
 
 // handshake completes config and a, and performs the client's handshake.

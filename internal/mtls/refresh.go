@@ -134,6 +134,10 @@ func (k *Keys) reportDropped(previous, s *fileState) {
 	}
 }
 
+// FilesVersion returns a number that changes whenever one of the files does. It does not read the files,
+// which are checked each second while a connection is open. k must not be nil.
+func (k *Keys) FilesVersion() uint64 { return k.state.Load().version }
+
 // Reload loads the files if they have changed. If it returns an error, which is a [*FileError], the
 // previous ones stay in use.
 func (k *Keys) Reload() error {

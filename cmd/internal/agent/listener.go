@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/httpproxy"
+	"github.com/berth/berth/internal/streams"
 )
 
 const (
@@ -93,3 +94,38 @@ func (c *countedConn) Close() error {
 
 // CloseWrite lets a proxy pass on a half-close.
 func (c *countedConn) CloseWrite() error { return httpproxy.CloseWrite(c.Conn) }
+
+// NetConn returns the wrapped connection.
+func (c *countedConn) NetConn() net.Conn { return c.Conn }
+
+// streamLimitListener applies the limit of a [limitListener] to the streams inside its connections, each of
+// which costs as much memory as a connection.
+type streamLimitListener struct {
+	net.Listener
+	limit  int64
+	report *reporter
+	open   atomic.Int64
+}
+
+// Accept implements [net.Listener].
+func (l *streamLimitListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		stream, isStream := conn.(*streams.Stream)
+		if !isStream {
+			return conn, err
+		}
+		if l.open.Load() >= l.limit {
+			l.report.refused(l.Addr())
+			_ = stream.Close() // the peer's dial fails, so it has sent no request
+			continue
+		}
+		l.open.Add(1)
+		l.report.connections.Inc()
+		stream.AfterClose(func() {
+			l.open.Add(-1)
+			l.report.connections.Dec()
+		})
+		return stream, nil
+	}
+}
