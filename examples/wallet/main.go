@@ -46,7 +46,7 @@ func run(ctx context.Context) error {
 
 // newService returns the service, which a test can run too.
 func newService(ctx context.Context, db *sql.DB, secret string) (*service.Service, error) {
-	wallets, err := sqlstate.OpenWith[wallet](ctx, db, sqlstate.Options{GroupCommit: true})
+	wallets, err := sqlstate.Open[wallet](ctx, db)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import { Changes } from "./change.js";
 import { Copies } from "./copies.js";
 import { Database, driverOf } from "./database.js";
 import { GroupedDatabase } from "./groups.js";
+import { GuardedDatabase } from "./groups_guarded.js";
 import { Jobs } from "./jobs.js";
 import { Keys } from "./keys.js";
 import { MemoryStore } from "./memory.js";
@@ -33,9 +34,10 @@ import { Watches } from "./watches.js";
  */
 export async function openParts(pool, kind, initial, options) {
   const parts = buildParts(pool, kind, initial, options);
-  const { table, shape, agent, turns, jobs, messages, reports, isInMemory } = parts;
+  const { database, table, shape, agent, turns, jobs, messages, reports, isInMemory } = parts;
 
   await table.ensure();
+  if (database instanceof GuardedDatabase) await database.inspect();
   const tableId = isInMemory ? "" : await table.identify();
   const hasDeadline = turns !== undefined;
   const removeFromRegistry = register({ pool, table: options.table, tableId, kind, turns, hasAlarms: hasDeadline || options.hasJobs });
@@ -65,7 +67,8 @@ function buildParts(pool, kind, initial, options) {
   const jobNames = hasJobs ? new Set(options.jobs.keys()) : undefined;
   const shape = new Shape(initial, options.migrate, jobNames);
   const changes = new Changes(initial, shape.fields, jobNames);
-  const table = new Table(databaseOf(pool, options.table, options.groupCommit, shape), shape);
+  const database = databaseOf(pool, options.table, options.groupCommit, shape);
+  const table = new Table(database, shape);
 
   const isInMemory = pool instanceof MemoryStore;
   const copies = new Copies();
@@ -80,18 +83,19 @@ function buildParts(pool, kind, initial, options) {
   const store = (owner, edit) => (turns ? turns.call(owner, edit, undefined, "agent") : keys.call(owner, edit, "agent"));
   const jobs = reports && new Jobs(options.jobs, { keys, changes, reports, store });
   const messages = reports && new Messages(options.messages, { keys, changes, reports, store });
-  return { kind, initial, shape, changes, table, isInMemory, agent, alarm, reports, watches, keys, turns, jobs, messages };
+  return { kind, initial, shape, changes, database, table, isInMemory, agent, alarm, reports, watches, keys, turns, jobs, messages };
 }
 
 /**
  * @param {unknown} pool
  * @param {string} table
- * @param {boolean} groupCommit
+ * @param {boolean | undefined} groupCommit
  * @param {Shape} shape
  */
 function databaseOf(pool, table, groupCommit, shape) {
   if (pool instanceof MemoryStore) return pool.databaseOf(table);
   const driver = driverOf(pool, table, shape.schema > 0 || shape.hasJobs);
   const database = new Database(driver);
-  return groupCommit && driver.grouping ? new GroupedDatabase(database, driver.grouping) : database;
+  if (groupCommit === false || !driver.grouping) return database;
+  return groupCommit ? new GroupedDatabase(database, driver.grouping) : new GuardedDatabase(database, driver.grouping);
 }

@@ -7,6 +7,9 @@
 /** @import { EventEmitter } from "node:events" */
 import { types } from "node:util";
 
+/** @type {WeakMap<Function, boolean>} whether each method is the one that its class has defined */
+const originals = new WeakMap();
+
 /** @param {EventEmitter} pool */
 export function isPlainPool(pool) {
   return isDefinedBeside(pool, "connect", "_pulseQueue") && pool.listenerCount("acquire") === 0;
@@ -15,6 +18,20 @@ export function isPlainPool(pool) {
 /** @param {object} client */
 export function isPlainClient(client) {
   return isDefinedBeside(client, "query", "_pulseQueryQueue");
+}
+
+/**
+ * Reports whether a method of a plain pool or client has been replaced in pg's own class, as by a tracer. The source text
+ * of a class contains that of its original methods.
+ *
+ * @param {any} object
+ * @param {string} method
+ * @returns {boolean}
+ */
+export function isPatched(object, method) {
+  if (!Object.hasOwn(object, method)) return isPatched(Object.getPrototypeOf(object), method);
+  const { toString } = Function.prototype;
+  return !originals.getOrInsertComputed(object[method], (f) => toString.call(object.constructor).includes(toString.call(f)));
 }
 
 /**

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// ownStatementTraps check that without groupCommit, each key has its own statements. Pools,
+// ownStatementTraps check that without groupCommit, each key has its own statements on a table with a trigger. Pools,
 // triggers and audits of released programs depend on their text, their order and their context.
 var ownStatementTraps = []trap{
 	{"own-statements", grouping, ownStatements},

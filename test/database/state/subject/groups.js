@@ -68,5 +68,6 @@ export const variants = {
       return this === pool ? connectAsTenant(connect.bind(pool)) : connect.call(this);
     };
   },
+  "connection-for-each-call": ({ pool }) => { pool.options.maxUses = 1; },
   "acquire-listener": ({ pool }) => { pool.on("acquire", () => {}); },
 };

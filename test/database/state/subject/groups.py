@@ -89,6 +89,20 @@ def tenants_in_driver(session: Session, _: Target) -> None:
     asyncpg.Pool.acquire = acquire_as_tenant
 
 
+async def connection_for_each_call(session: Session, target: Target) -> None:
+    session.pool = await create_pool(target, max_queries=1)
+
+
+async def query_logger(session: Session, target: Target) -> None:
+    async def add_logger(connection: Any) -> None:
+        if hasattr(connection, "add_query_logger"):
+            connection.add_query_logger(repr)
+        else:  # this asyncpg is older than 0.29, so it gets only the attribute
+            asyncpg.Connection._query_loggers = {repr}
+
+    session.pool = await create_pool(target, init=add_logger)
+
+
 ACTIONS: dict[str, Action] = {"addToAll": add_to_all, "openAsTenant": open_as_tenant}
 
 VARIANTS: dict[str, Variant] = {
@@ -96,4 +110,6 @@ VARIANTS: dict[str, Variant] = {
     "tenants-in-wrapper": tenants_in_wrapper,
     "tenants-in-query": tenants_in_query,
     "tenants-in-driver": tenants_in_driver,
+    "connection-for-each-call": connection_for_each_call,
+    "query-logger": query_logger,
 }

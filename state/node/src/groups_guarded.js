@@ -1,0 +1,115 @@
+// The default without the option groupCommit: keys share statements only if neither the application nor the database
+// can tell.
+//
+// A row that its group has not changed, such as a locked one, gets its own statement in its caller's context.
+
+/** @import { Argument, Database, Grouping, Lease, Result, Statement } from "./database.js" */
+/** @import { Member } from "./group_queue.js" */
+import { TIMEOUT_MS } from "./database.js";
+import { GroupAttempts } from "./group_attempts.js";
+import { GroupQueue, isLarge, noCaller } from "./group_queue.js";
+import { isDenied, isRejection } from "./postgres_groups.js";
+
+/** A GuardedDatabase stands in for a Database. */
+export class GuardedDatabase {
+  #database;
+  #grouping;
+  /** Once this has turned false, it stays so. Otherwise the database would have to reject a statement now and then. */
+  #isTablePlain = false;
+  /** @type {Partial<Record<Statement, GroupQueue>>} */
+  #queues;
+
+  /**
+   * @param {Database} database
+   * @param {Grouping} grouping
+   */
+  constructor(database, grouping) {
+    this.#database = database;
+    this.#grouping = grouping;
+    this.#queues = { claim: this.#newQueue("claim"), load: this.#newQueue("load"), write: this.#newQueue("write") };
+  }
+
+  /** Allows shared statements if nothing can observe them. The table must exist. */
+  async inspect() {
+    if (this.#grouping.maySeeCaller()) return;
+    try {
+      this.#isTablePlain = await this.#checkTable();
+    } catch (error) {
+      // The role may not read the catalog, or the server only resembles PostgreSQL.
+      if (!this.#database.isResponse(error)) throw error;
+    }
+  }
+
+  /**
+   * @param {Statement} statement
+   * @param {Argument[]} args
+   * @returns {Promise<Result>}
+   */
+  async run(statement, args) {
+    const queue = this.#queues[statement];
+    if (!queue || !this.#mayShare() || args.some(isLarge)) return this.#database.run(statement, args);
+    const outcome = await (queue.bypass(args) ?? noCaller.runInAsyncScope(() => queue.join(args)));
+    return typeof outcome === "object" ? outcome : this.#database.run(statement, args);
+  }
+
+  /** @param {unknown} error of run */
+  isMissingTable(error) {
+    return this.#database.isMissingTable(error);
+  }
+
+  #mayShare() {
+    return this.#isTablePlain && !this.#grouping.maySeeCaller();
+  }
+
+  /** @param {"claim" | "load" | "write"} statement */
+  #newQueue(statement) {
+    return new GroupQueue(this.#database, statement, {
+      runGroup: (group, lease) => this.#runGroup(statement, group, lease),
+      onNoConnection([first, ...others], error, waitedMs) {
+        // Without groups, one failed connect fails one call. The others try their own, if that leaves them enough time.
+        first?.reject(error);
+        for (const { resolve, reject } of others) {
+          if (waitedMs < TIMEOUT_MS / 2) resolve("alone");
+          else reject(error);
+        }
+      },
+    });
+  }
+
+  /**
+   * @param {"claim" | "load" | "write"} statement
+   * @param {Member[]} group
+   * @param {Lease} lease
+   */
+  async #runGroup(statement, group, lease) {
+    if (!this.#mayShare()) { // for example, this connection is the first with a hook
+      lease.release();
+      for (const { resolve } of group) resolve("alone");
+    } else if (group.length === 1) { // the statement for one row is cheaper
+      const [{ args, resolve, reject }] = group;
+      await lease.run(args).then(resolve, reject);
+    } else {
+      const attempts = new GroupAttempts(group, () => this.#database.lease(statement));
+      await attempts.run(lease, this.#grouping.guarded[statement], this.#grouping.repeated[statement]);
+      if (attempts.wasRejected) await this.#checkTableAgain();
+    }
+  }
+
+  async #checkTable() {
+    const lease = await this.#database.lease("describe");
+    const { rows } = await lease.run([], { sql: this.#grouping.check, isRejection });
+    return rows[0][0] === "true";
+  }
+
+  /** The cause of a rejection is either one of the rows, or the statement's check of the table. */
+  async #checkTableAgain() {
+    const isPlain = await this.#checkTable().catch((error) => !isDenied(error));
+    if (isPlain || !this.#isTablePlain) return;
+    this.#isTablePlain = false;
+    process.emitWarning(
+      "keys no longer share statements, which lowers the rate of writes under load: " +
+      "the table has changed, as by a new trigger, or the catalog is not readable",
+      "StateWarning",
+    );
+  }
+}

@@ -1,0 +1,103 @@
+"""The default without group_commit: keys share statements only if no one can tell.
+
+That includes the application and the database. A row that its group has not changed, such as a
+locked one, gets its own statement in its caller's context.
+"""
+
+from typing import Any
+
+from ._asyncpg import AsyncDatabase, Lease
+from ._asyncpg_hooks import has_query_logger, may_see_caller
+from ._error import StateError
+from ._group_attempts import GroupAttempts
+from ._group_queue import GroupQueue, Member, is_large
+from ._group_sql import CHECK, is_denied, shared_statements
+from ._limits import TIMEOUT_SECONDS
+from ._log import logger
+from ._steps import Query, Result
+
+
+class GuardedDatabase(AsyncDatabase):
+    def __init__(self, pool: Any, table: str, *, has_prefixes: bool) -> None:
+        super().__init__(pool, table)
+        guarded = shared_statements(has_prefixes=has_prefixes, is_guarded=True)
+        repeated = shared_statements(has_prefixes=has_prefixes, is_guarded=True, is_repeated=True)
+        self._guarded = {name: self.format(sql) for name, sql in guarded.items()}
+        self._repeated = {name: self.format(sql) for name, sql in repeated.items()}
+        self._queues = {name: GroupQueue(self, name, self) for name in guarded}
+        # Once this has turned false, it stays so. Otherwise the database would have to reject a
+        # statement now and then.
+        self._is_plain = False
+
+    async def open(self) -> None:
+        await super().open()
+        if may_see_caller(self._pool):
+            return
+        try:
+            self._is_plain = await self._check_table()
+        except StateError as error:
+            # The role may not read the catalog, or the server only resembles PostgreSQL.
+            if not hasattr(error.__cause__, "sqlstate"):
+                raise
+
+    async def close(self) -> None:
+        for queue in self._queues.values():
+            await queue.close()
+        await super().close()
+
+    async def query(self, query: Query) -> Result:
+        queue = self._queues.get(query.statement)
+        if not queue or not self._may_share() or any(map(is_large, query.arguments)):
+            return await super().query(query)
+        if queue.may_bypass():
+            return await queue.bypass(query)
+        outcome = await queue.join(query)
+        return outcome if isinstance(outcome, Result) else await self.query_alone(query)
+
+    async def run_group(self, group: list[Member], lease: Lease) -> None:
+        if has_query_logger(lease.connection):
+            self._is_plain = False
+        statement = group[0].query.statement
+        if not self._may_share():
+            for member in group:
+                member.resolve("alone")
+            await self.release(lease)
+        elif len(group) == 1:  # the statement for one row is cheaper
+            group[0].resolve(await self.query_on(lease, group[0].query))
+        else:
+            attempts = GroupAttempts(self, self._queues[statement], group)
+            await attempts.run(lease, self._guarded[statement], self._repeated[statement])
+            if attempts.was_rejected:
+                await self._check_table_again()
+
+    def on_no_connection(self, group: list[Member], waited: float) -> None:
+        """Without groups, one failed connect fails one call.
+
+        So the other members try their own, if that leaves them enough time.
+        """
+        if waited < TIMEOUT_SECONDS / 2:
+            for member in group[1:]:
+                member.resolve("alone")
+
+    def _may_share(self) -> bool:
+        return self._is_plain and not may_see_caller(self._pool)
+
+    async def _check_table(self) -> bool:
+        lease = await self.lease("describe")
+        rows = await self.send(
+            lease, Query("describe"), "fetch", self.format(CHECK), is_shared=True
+        )
+        return rows[0][0] is True
+
+    async def _check_table_again(self) -> None:
+        """The cause of a rejection is one of the rows, or the statement's check of the table."""
+        try:
+            is_plain = await self._check_table()
+        except StateError as error:
+            is_plain = not is_denied(error.__cause__)
+        if self._is_plain and not is_plain:
+            self._is_plain = False
+            logger.warning(
+                "keys no longer share statements, which lowers the rate of writes under load: "
+                "the table has changed, as by a new trigger, or the catalog is not readable"
+            )
