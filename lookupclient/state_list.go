@@ -33,9 +33,9 @@ type StoredJob struct {
 	Name, ID string
 	// To is the receiver of a message, and zero for a job.
 	To placement.Identity
-	// At is the time of the next attempt.
+	// At is when the next attempt is due. It is in the past while an outage or a missing handler delays it.
 	At time.Time
-	// Attempts counts the recorded attempts. Error is the beginning of the error text of the last failed one.
+	// Attempts counts the handler's own failures. Error is the beginning of the last error, whatever its cause.
 	Attempts int
 	Error    string
 }

@@ -3,131 +3,139 @@ package jobs
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
-	"strings"
 	"time"
 )
 
-// This file makes one attempt for a job, and records the failures of jobs and messages.
+// This file makes one attempt for a job.
 
-const (
-	// The delay after a failure starts at a second, and doubles. After a [HandlerError], it grows up to
-	// backoffMax. After any other error, it grows only up to outageBackoffMax, so that work resumes soon
-	// after an outage.
-	backoffMax, outageBackoffMax = time.Hour, 4 * time.Second
-	// An entry that has kept failing for about stuckWait is reported as stuck, so that an operator looks at
-	// it. After handler errors, the doubling delays reach that time at stuckAttempt. The shorter delays of an
-	// outage reach it at stuckOutageAttempt.
-	stuckAttempt, stuckWait = 10, 10 * time.Minute
-	stuckOutageAttempt      = int(stuckWait / outageBackoffMax)
-	// errorBytesMax limits the error text that an entry stores.
-	errorBytesMax = 200
-)
+// ErrCrashed is the error of [Row.Run] if the job's process has ended, while the runner's process lives on.
+var ErrCrashed = errors.New("the job's process has ended")
 
 var (
 	errUnknownName = errors.New("this release has no job with that name: deploy one that has it, or cancel the job")
-	errInterrupted = errors.New("its key has stopped during the attempt: the job may crash its process, or outlast each rollout")
+	errKilled      = errors.New("its process has crashed again during this job: the job may be the cause, as by using too much memory")
 )
 
-// run makes one attempt for a job. hasRun indicates that this activation has already attempted the job.
-func (q *Queue) run(ctx context.Context, job Entry, hasRun bool) error {
-	return q.runner.inSlot(ctx, slotGroup{q.id.Kind, job.Name}, func() error {
-		// A job that kills its process cannot record a failure, and would be restarted without any delay. So
-		// an attempt and its backoff are stored before the job runs. The first attempt in the activation that
-		// has scheduled the job skips that write, so that the usual job does not pay for it.
-		attempt := job.Tries + 1
-		isFirstAttempt := !hasRun && job.wasAddedUnder(q.epoch)
-		next := retryTime(attempt, backoffMax)
-		if !isFirstAttempt {
-			record := Amendment{Token: job.Token, Tries: attempt, At: next.UnixMilli()}
-			if err := q.key.Amend(ctx, []Amendment{record}); err != nil {
-				q.observeFailedWrite(ctx, job, err)
-				return err
-			}
-		}
+// attempt is one run of a lane. Only its goroutine uses it.
+type attempt struct {
+	queue *Queue
+	lane  *lane
+	entry Entry // the job, or the first message that has not arrived
+	history
 
-		err := q.key.Run(ctx, job.Token, attempt)
-		isInterrupted := ctx.Err() != nil && !errors.Is(context.Cause(ctx), errCanceled)
-		switch {
-		case err == nil:
-			q.observe(job, Attempt{Number: attempt, Result: Done})
-		// A job that is interrupted in every attempt never returns an error, and must still be reported as
-		// stuck.
-		case isInterrupted && attempt >= stuckAttempt:
-			q.observe(job, Attempt{Number: attempt, Result: Stuck, Err: errInterrupted, Next: next})
-		case ctx.Err() != nil:
-			q.observe(job, Attempt{Number: attempt, Result: Aborted})
-		default:
-			return q.fail(ctx, []Entry{job}, err)
+	hasBegunJob bool      // see beginJob
+	isRecorded  bool      // the row has Entry.Suspects for this start
+	retryAt     time.Time // after a failure whose delay the row does not have
+}
+
+// turnTo makes an entry the subject of the attempt.
+func (a *attempt) turnTo(e Entry) {
+	a.entry = e
+	if a.token != e.Token {
+		// No earlier owner can have attempted a job that this activation has added.
+		a.history = history{token: e.Token, mayStartUnrecorded: e.wasAddedUnder(a.queue.epoch)}
+	}
+	a.tries = max(a.tries, e.Tries)
+}
+
+// runJob waits until the job may start, and runs it. A drain ends that wait.
+func (a *attempt) runJob(ctx context.Context) error {
+	q := a.queue
+	waiting, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(q.draining, func() { cancel(errDrains) })()
+
+	// A job whose outcome could not be stored only looks like a suspect.
+	isSuspect := a.entry.Suspects > 0 && !a.hasOutcome
+	suspects := allJobs
+	if isSuspect {
+		size, leave, err := q.runner.suspects.await(waiting, a.entry.Suspects)
+		defer leave()
+		if err != nil {
+			return err
 		}
+		suspects = size
+	}
+	slot, err := q.runner.slots.take(waiting, slotGroup{size: RunningMax, kind: q.id.Kind, jobName: a.entry.Name})
+	if err != nil {
 		return err
-	})
-}
-
-// fail reports and stores that the first of entries has failed, and when it is retried. The other entries are
-// the messages that wait behind it. They are postponed to the same time, because the key's alarm follows the
-// earliest entry, and would otherwise keep firing.
-func (q *Queue) fail(ctx context.Context, entries []Entry, cause error) error {
-	failed := entries[0]
-	attempt := Attempt{Number: failed.Tries + 1, Result: Failed, Err: cause}
-	limit, stuckFrom := outageBackoffMax, stuckOutageAttempt
-	if errors.As(cause, new(*HandlerError)) {
-		limit, stuckFrom = backoffMax, stuckAttempt
 	}
-	if attempt.Number >= stuckFrom {
-		attempt.Result = Stuck
+	defer slot.free()
+	if !a.beginJob() {
+		return errDrains
 	}
-	attempt.Next = retryTime(attempt.Number, limit)
-	q.observe(failed, attempt)
 
-	amendments := make([]Amendment, len(entries))
-	for i, e := range entries {
-		amendments[i] = Amendment{Token: e.Token, At: attempt.Next.UnixMilli()}
+	if !a.mayStartUnrecorded {
+		if err := a.recordStart(ctx, suspects, isSuspect && a.entry.Suspects == 1); err != nil {
+			return a.failToWrite(ctx, err)
+		}
 	}
-	amendments[0].Tries, amendments[0].Error = attempt.Number, shortText(cause)
-	return errors.Join(cause, q.key.Amend(ctx, amendments))
-}
-
-// retryTime returns the time of the retry after a failed attempt: 1 s after the first attempt, 2 s after the
-// second, and so on up to limit. The delay is shortened by up to a quarter at random, so that jobs which have
-// failed together are not retried together.
-func retryTime(attempt int, limit time.Duration) time.Time {
-	const doublingsMax = 12 // 2^12 seconds exceed backoffMax, and many more doublings would overflow
-	delay := min(time.Second<<min(attempt-1, doublingsMax), limit)
-	return time.Now().Add(delay - rand.N(delay/4))
-}
-
-func shortText(err error) string {
-	text := err.Error()
-	return strings.ToValidUTF8(text[:min(len(text), errorBytesMax)], "")
-}
-
-// observeUnknownName reports a job for whose name this release has no handler. That does not count as an
-// attempt, because a handler may give up after a number of attempts, and this job's handler has not been
-// called.
-func (q *Queue) observeUnknownName(job Entry) {
-	q.observeUncounted(job, Attempt{Result: Waiting, Err: errUnknownName, Next: time.Now().Add(outageBackoffMax)})
-}
-
-// observeFailedWrite reports an attempt whose amendment could not be stored. It reports nothing if the
-// attempt was canceled.
-func (q *Queue) observeFailedWrite(ctx context.Context, e Entry, err error) {
-	if ctx.Err() == nil {
-		q.observeUncounted(e, Attempt{Result: Failed, Err: err, Next: time.Now().Add(retryPause)})
+	a.mayStartUnrecorded, a.hasOutcome = false, false
+	switch err = a.callHandler(ctx); {
+	case err == nil:
+		q.observe(a.entry, Attempt{Number: a.tries + 1, Result: Done})
+	case ctx.Err() != nil:
+		q.observe(a.entry, Attempt{Number: a.tries + 1, Result: Aborted})
+	default:
+		return a.fail(ctx, err)
 	}
+	return err
 }
 
-// observeUncounted reports a failure that does not raise the entry's Tries. The number of attempts then
-// cannot show that the entry is stuck, so the time for which it has been overdue decides.
-func (q *Queue) observeUncounted(e Entry, a Attempt) {
-	a.Number = e.Tries + 1
-	if time.Since(time.UnixMilli(e.At)) > stuckWait {
-		a.Result = Stuck
+// recordStart stores that the job is about to run, as suspects.go describes. hasKilled indicates that the process
+// has crashed during the job's previous start, with no other suspect. That is a failure of its handler.
+func (a *attempt) recordStart(ctx context.Context, suspects int, hasKilled bool) error {
+	q, tries := a.queue, a.tries
+	record := Amendment{Token: a.entry.Token, Suspects: &suspects}
+	if hasKilled {
+		tries++
+		record.Error, record.FailedAt = shortText(errKilled), a.firstFailure()
 	}
-	q.observe(e, a)
+	record.Tries = tries
+	// If this start kills the process, nothing can store its backoff later.
+	next := retryTime(tries+1, jobBackoffMax)
+	if suspects == 1 {
+		record.At = next.UnixMilli()
+	}
+	if err := q.amend(ctx, record); err != nil {
+		return err
+	}
+	if hasKilled {
+		a.observeFailure(Attempt{Number: tries, Result: Failed, Err: errKilled, Next: time.Now()})
+	}
+	a.tries, a.isRecorded = tries, true
+
+	// A library of 0.14.0 ignores Suspects. Each start must then count as a failure in advance, or a job that kills its
+	// process would never back off.
+	if stored, ok := q.find(a.entry.Token); ok && stored.Suspects != suspects {
+		return q.amend(ctx, Amendment{Token: a.entry.Token, Tries: tries + 1, At: next.UnixMilli()})
+	}
+	return nil
 }
 
-func (q *Queue) observe(e Entry, a Attempt) {
-	a.Identity, a.Name, a.To = q.id, e.Name, e.To
-	q.runner.config.Observe(a)
+// callHandler runs the job. If a drain begins meanwhile, it removes the record of this start: the stop may abort
+// the job, and the key can then write no more, so the next owner would take the move for a crash.
+func (a *attempt) callHandler(ctx context.Context) error {
+	q, token := a.queue, a.entry.Token
+	if a.isRecorded {
+		removed := make(chan struct{})
+		keep := context.AfterFunc(q.draining, func() {
+			defer close(removed)
+			// If this write fails, the job only becomes a suspect.
+			_ = q.amend(ctx, Amendment{Token: token, Suspects: new(0), At: time.Now().UnixMilli()})
+		})
+		defer func() {
+			if !keep() {
+				<-removed // or it could overwrite the backoff of a failure
+			}
+		}()
+	}
+	return q.key.Run(ctx, token, a.tries+1)
+}
+
+// awaitRelease handles a job for whose name this release has no handler.
+func (a *attempt) awaitRelease(ctx context.Context) error {
+	// The job has waited since it was due. That time survives a move even if the row cannot store FailedAt.
+	a.failedAt = min(a.firstFailure(), a.entry.At)
+	return a.wait(ctx, Waiting, errUnknownName, nil)
 }

@@ -42,6 +42,9 @@ const (
 	// stampLead. That is less than the shortest wait before a receipt is forgotten, so the correct clocks
 	// catch up with the floor.
 	stampLead = forgetDelay / 4
+	// stampAgeMax limits the age of a sent message's stamp. The receiver's floor then tells when the last copy of a
+	// message can have left, even if that message had waited for days. The purge of deleted keys relies on that.
+	stampAgeMax = time.Hour
 )
 
 // Delivery is a call from the owner of a sender to the owner of a receiver, with one or more messages.
@@ -85,44 +88,58 @@ func IdentityOf(text string) placement.Identity {
 
 var errInvalidAck = errors.New("the receiver's reply does not fit the delivery")
 
-// deliver makes one attempt to deliver the messages of a route, or as many of them as fit into a delivery.
-func (q *Queue) deliver(ctx context.Context, messages []Entry) error {
-	d := q.deliveryOf(messages)
-	var ack Ack
-	err := q.runner.inSlot(ctx, slotGroup{kind: IdentityOf(d.To).Kind}, func() (err error) {
-		ctx, cancel := context.WithTimeout(ctx, deliveryTimeout)
-		defer cancel()
-		defer context.AfterFunc(q.runner.draining, func() { time.AfterFunc(drainDeliveryTime, cancel) })()
-		ack, err = q.runner.config.Deliver(ctx, d)
-		return err
-	})
+// deliver makes one attempt to deliver the first messages of a route.
+func (a *attempt) deliver(ctx context.Context, messages []Entry) error {
+	d := a.queue.deliveryOf(messages)
+	ack, err := a.queue.runner.send(ctx, d, a.hasFailed())
 	if err == nil && !ack.fits(d) {
 		// An ack without progress or an error would make the queue repeat the delivery without any delay.
 		err = errInvalidAck
 	}
 	if err == nil {
-		if err := q.record(ctx, d, ack); err != nil {
-			q.observeFailedWrite(ctx, messages[0], err)
-			return err
+		if err := a.queue.record(ctx, d, ack); err != nil {
+			return a.failToWrite(ctx, err)
 		}
-		messages, err = messages[ack.Applied:], ack.err()
+		if err = ack.err(); err != nil {
+			a.turnTo(d.Messages[ack.Applied])
+		}
+	}
+	if errors.Is(err, errDrains) {
+		a.retryAt = time.Now().Add(waitMax) // so that the drain can end
+		return err
 	}
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	return q.fail(ctx, messages, err)
+	return a.fail(ctx, err)
+}
+
+// send waits for a slot, and passes a delivery to its receiver.
+func (r *Runner) send(ctx context.Context, d Delivery, isRetry bool) (ack Ack, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(r.draining, func() { time.AfterFunc(drainDeliveryTime, func() { cancel(errDrains) }) })()
+	err = r.slots.forDelivery(ctx, d, isRetry, func() (err error) {
+		ctx, cancel := context.WithTimeout(ctx, deliveryTimeout)
+		defer cancel()
+		ack, err = r.config.Deliver(ctx, d)
+		return err
+	})
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return ack, err
 }
 
 func (q *Queue) deliveryOf(messages []Entry) Delivery {
 	first := messages[0]
-	batch := slices.Clone(messages[:min(len(messages), deliveryMax)])
 	// The first receipt is due to be forgotten. Those that are nearly due join it, which saves calls and
 	// writes.
 	if first.Sent {
 		dueBy := time.Now().Add(forgetDelay / 2).UnixMilli()
-		batch = slices.DeleteFunc(batch, func(m Entry) bool { return m.Token != first.Token && m.At > dueBy })
+		messages = slices.DeleteFunc(messages, func(m Entry) bool { return m.Token != first.Token && m.At > dueBy })
 	}
-	return Delivery{From: q.id.String(), To: first.To, IsForget: first.Sent, Messages: batch}
+	return Delivery{From: q.id.String(), To: first.To, IsForget: first.Sent, Messages: messages}
 }
 
 // fits reports whether an ack is a possible reply to a delivery: it covers all messages, or says why the
@@ -150,7 +167,11 @@ func (q *Queue) record(ctx context.Context, d Delivery, ack Ack) error {
 		case isApplied && d.IsForget:
 			amendments = append(amendments, Amendment{Token: m.Token, Remove: true})
 		case isApplied:
-			amendments = append(amendments, Amendment{Token: m.Token, Sent: true, At: now.Add(forgetDelay).UnixMilli()})
+			sent := Amendment{Token: m.Token, Sent: true, At: now.Add(forgetDelay).UnixMilli()}
+			if oldest := now.Add(-stampAgeMax).UnixMilli(); m.Stamp < oldest {
+				sent.Stamp = oldest
+			}
+			amendments = append(amendments, sent)
 		case m.Stamp <= ack.Floor:
 			stamp := max(now.UnixMilli(), ack.Floor+stampLead.Milliseconds())
 			amendments = append(amendments, Amendment{Token: m.Token, Stamp: stamp})
@@ -159,7 +180,7 @@ func (q *Queue) record(ctx context.Context, d Delivery, ack Ack) error {
 	if len(amendments) == 0 {
 		return nil
 	}
-	if err := q.key.Amend(ctx, amendments); err != nil {
+	if err := q.amend(ctx, amendments...); err != nil {
 		return err
 	}
 	q.dropUnamended(amendments)

@@ -122,9 +122,39 @@ func TestMessage_SilentReceiverDelaysNoOtherKind(t *testing.T) {
 		}
 		w.send(wallet, 1)
 		w.checkOrder(wallet)
-		pass(deliveryTimeout)
-		want(w, "timeouts", len(w.observed(Failed)), RunningMax)
+		pass(deliveryTimeout + slowMin + time.Second)
+		want(w, "timeouts", len(w.observed(Failed)), RunningMax+1)
 	})
+}
+
+func TestMessage_LimitsOpenDeliveries(t *testing.T) {
+	for name, test := range map[string]struct {
+		senders, receivers int
+		atOnce, later      int64
+	}{
+		"one key":   {RunningMax, 1, receiverDeliveriesMax, receiverDeliveriesMax},
+		"many keys": {1, openDeliveriesMax + 1, RunningMax, openDeliveriesMax},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWorld(t, func(w *world) {
+				var open atomic.Int64
+				w.deliver = func(ctx context.Context, d Delivery) (Ack, error) {
+					open.Add(1)
+					return staysSilent(ctx, d)
+				}
+				for sender := range test.senders {
+					w.change(fmt.Sprint("chat/", sender), func(r *row) {
+						for receiver := range test.receivers {
+							r.send(fmt.Sprint("silent/", receiver), 0)
+						}
+					})
+				}
+				want(w, "deliveries at once", open.Load(), test.atOnce)
+				pass(deliveryTimeout / 2)
+				want(w, "deliveries later", open.Load(), test.later)
+			})
+		})
+	}
 }
 
 // The report of its removal is lost, as when the State's process exits.

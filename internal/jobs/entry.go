@@ -32,8 +32,13 @@ type Entry struct {
 	ID    string          `json:"id,omitempty"`
 	At    int64           `json:"at"` // of the next attempt, in Unix milliseconds
 	Args  json.RawMessage `json:"args,omitempty"`
-	Tries int             `json:"tries,omitempty"` // counts the recorded attempts
-	Error string          `json:"error,omitempty"` // of the last attempt
+	Tries int             `json:"tries,omitempty"` // counts the handler's own failures
+	Error string          `json:"error,omitempty"` // of the last failure, whatever its cause
+	// FailedAt is the time of the first failure, in Unix milliseconds.
+	FailedAt int64 `json:"failedAt,omitempty"`
+	// Suspects is set while a recorded start of a job has no outcome. It is the number of jobs, including this
+	// one, among which the cause of a crash would be sought. See suspects.go.
+	Suspects int `json:"starts,omitempty"`
 
 	To    string `json:"to,omitempty"`    // the receiver, as kind/key
 	Stamp int64  `json:"stamp,omitempty"` // the receiver refuses the message unless this exceeds its floor
@@ -63,11 +68,15 @@ func (e *Entry) wasAddedUnder(epoch placement.Epoch) bool {
 type Amendment struct {
 	Token  string `json:"t"`
 	Remove bool   `json:"remove,omitempty"`
-	Sent   bool   `json:"sent,omitempty"` // also drops Args, Tries and Error
+	Sent   bool   `json:"sent,omitempty"` // also drops Args, Tries, Error and FailedAt
 	At     int64  `json:"at,omitempty"`
 	Tries  int    `json:"tries,omitempty"`
 	Error  string `json:"error,omitempty"`
 	Stamp  int64  `json:"stamp,omitempty"` // never lowers the stamp
+
+	// The libraries of 0.14.0 ignore these fields.
+	FailedAt int64 `json:"failedAt,omitempty"`
+	Suspects *int  `json:"starts,omitempty"` // a pointer to zero removes the entry's field
 }
 
 // recoveryDelay is the least time between now and a key's alarm. An owner starts due entries by itself, so
@@ -81,8 +90,8 @@ func AlarmTime(atMs int64) time.Time {
 	return time.UnixMilli(max(atMs, time.Now().Add(recoveryDelay).UnixMilli()))
 }
 
-// HandlerError wraps an error of the application's own function. Such a failure gets a longer backoff than an
-// outage of the database or the network, because each attempt may repeat a costly side effect.
+// HandlerError wraps an error of the application's own function. Only such a failure counts as an attempt,
+// and raises the backoff. After any other error, as in an outage, the runner retries within seconds.
 type HandlerError struct{ Err error }
 
 func (e *HandlerError) Error() string { return e.Err.Error() }

@@ -110,7 +110,7 @@ func (h *Header) Amended(amendments []Amendment) *Header {
 
 func (a Amendment) applyTo(e Entry) Entry {
 	if a.Sent {
-		e.Sent, e.Args, e.Tries, e.Error = true, nil, 0, ""
+		e.Sent, e.Args, e.Tries, e.Error, e.FailedAt = true, nil, 0, "", 0
 	}
 	if a.At != 0 {
 		e.At = a.At
@@ -121,11 +121,18 @@ func (a Amendment) applyTo(e Entry) Entry {
 	if a.Error != "" {
 		e.Error = a.Error
 	}
+	if a.FailedAt != 0 {
+		e.FailedAt = a.FailedAt
+	}
+	if a.Suspects != nil {
+		e.Suspects = *a.Suspects
+	}
 	e.Stamp = max(e.Stamp, a.Stamp)
 	return e
 }
 
 // showsIn reports whether a message already has the progress that the amendment records.
 func (a Amendment) showsIn(message Entry) bool {
-	return !a.Remove && (message.Sent || !a.Sent) && message.Stamp >= a.Stamp
+	isPostponed := a.Sent || message.At >= a.At
+	return !a.Remove && (message.Sent || !a.Sent) && message.Stamp >= a.Stamp && isPostponed
 }

@@ -64,7 +64,6 @@ var (
 // world has the database and the owners. Set its functions before the first change.
 type world struct {
 	*testing.T
-	runner *Runner
 
 	job      func(ctx context.Context, e Entry, attempt int) error
 	onResult func(*row) // the rest of a job's result
@@ -73,8 +72,14 @@ type world struct {
 
 	faultPercent atomic.Int64 // of each kind of fault
 	isDown       atomic.Bool  // the database
+	writeTime    time.Duration
+	// isOldLibrary makes the store ignore the fields of an amendment that 0.14.0 lacks.
+	isOldLibrary bool
+	amends       atomic.Int64 // calls of Row.Amend that have reached the database
 
 	mu       sync.Mutex
+	runner   *Runner // of the running process
+	queues   []*Queue
 	random   *rand.Rand
 	rows     map[string]row
 	owners   map[string]*owner // the latest of each key
@@ -90,12 +95,58 @@ func runWorld(t *testing.T, test func(*world)) {
 		w.onResult = func(*row) {}
 		w.message = func(*row, string, Entry) error { return nil }
 		w.deliver = w.arrive
-		w.runner = NewRunner(Config{
-			Deliver: func(ctx context.Context, d Delivery) (Ack, error) { return w.deliver(ctx, d) },
-			Observe: func(a Attempt) { w.locked(func() { w.attempts = append(w.attempts, a) }) },
-		})
+		w.runner = w.newRunner()
 		test(w)
 	})
+}
+
+func (w *world) newRunner() *Runner {
+	return NewRunner(Config{
+		Deliver: func(ctx context.Context, d Delivery) (Ack, error) { return w.deliver(ctx, d) },
+		Observe: func(a Attempt) { w.locked(func() { w.attempts = append(w.attempts, a) }) },
+	})
+}
+
+// crash ends the process without a drain. Another process gets its keys, and loads each at its next call.
+func (w *world) crash() {
+	w.locked(func() {
+		w.runner = w.newRunner()
+		for key, old := range w.owners {
+			old.stop()
+			w.owners[key] = w.newOwner(key, old.epoch+1)
+		}
+	})
+}
+
+// stopTime is how long a rollout waits for running jobs.
+const stopTime = 9500 * time.Millisecond
+
+// rollOut drains the process, and then replaces it.
+func (w *world) rollOut() {
+	var runner *Runner
+	w.locked(func() { runner = w.runner })
+	select {
+	case <-runner.Drain():
+	case <-time.After(stopTime):
+	}
+	w.crash()
+}
+
+// ringAlarms wakes each key that has a due entry, as the cluster would.
+func (w *world) ringAlarms() {
+	for ctxtime.Wait(w.Context(), recoveryDelay) {
+		var due []string
+		w.locked(func() {
+			for key, r := range w.rows {
+				if r.header.HasEntries() && r.header.EarliestMs() <= time.Now().UnixMilli() {
+					due = append(due, key)
+				}
+			}
+		})
+		for _, key := range due {
+			go w.owner(key).alarm()
+		}
+	}
 }
 
 func (w *world) locked(f func()) {
@@ -181,15 +232,16 @@ func (w *world) owner(key string) *owner {
 func (w *world) replace(key string, frozenFor time.Duration) *owner {
 	old := w.owner(key)
 	time.AfterFunc(frozenFor, old.stop)
-	next := w.newOwner(key, old.epoch+1)
-	w.locked(func() { w.owners[key] = next })
-	return next
+	w.locked(func() { w.owners[key] = w.newOwner(key, old.epoch+1) })
+	return w.owner(key)
 }
 
+// newOwner returns an activation in the running process. The caller holds mu.
 func (w *world) newOwner(key string, epoch placement.Epoch) *owner {
 	o := &owner{world: w, key: key, epoch: epoch, turn: make(chan struct{}, 1)}
 	o.ctx, o.stop = context.WithCancel(w.Context())
 	o.queue = w.runner.NewQueue(IdentityOf(key), epoch, o)
+	w.queues = append(w.queues, o.queue)
 	context.AfterFunc(o.ctx, o.queue.Close)
 	return o
 }
@@ -254,6 +306,7 @@ func (o *owner) store(change func(*row)) error {
 	next.header = *next.header.AsStored()
 	next.version++
 	o.copy = nil
+	time.Sleep(w.writeTime)
 	if w.faultPercent.Load() > 0 {
 		time.Sleep(w.upTo(30 * time.Millisecond))
 	}
@@ -305,7 +358,16 @@ func (o *owner) Run(ctx context.Context, token string, attempt int) error {
 }
 
 func (o *owner) Amend(ctx context.Context, amendments []Amendment) error {
-	return o.write(ctx, func(r *row) { r.amend(amendments...) })
+	if o.world.isOldLibrary {
+		amendments = slices.Clone(amendments)
+		for i := range amendments {
+			amendments[i].FailedAt, amendments[i].Suspects = 0, nil
+		}
+	}
+	return o.write(ctx, func(r *row) {
+		o.world.amends.Add(1)
+		r.amend(amendments...)
+	})
 }
 
 func (o *owner) Move(wakeAt time.Time) {

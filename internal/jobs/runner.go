@@ -8,18 +8,15 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// RunningMax limits how many jobs of one kind and name run concurrently in a process. It also limits the
-// concurrent deliveries to one kind.
-const RunningMax = 256
-
 // Key is one activation, as the runner sees it. Its methods may run concurrently.
 type Key interface {
 	Row
 	// Hold calls work, and keeps the key from being idle meanwhile. It cancels work's context as soon as
 	// the key begins to stop. If the key has stopped, it returns an error instead.
 	//
-	// isDelivery indicates that work delivers messages, and returns an error unless they have arrived. Hold
-	// may refuse such work. The runner then calls it again after a pause, and counts no failure.
+	// isDelivery indicates that work runs no job: it delivers messages, or records why an entry waits. It
+	// returns an error unless it has made progress. Hold may refuse such work. The runner then calls it again
+	// after a pause, and counts no failure.
 	Hold(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error
 	// Move sets the key's alarm for a time, and stops the key.
 	Move(wakeAt time.Time)
@@ -31,10 +28,11 @@ type Row interface {
 	// HasJob reports whether this release has a job with that name. It must not block.
 	HasJob(name string) bool
 	// Run runs a job, and commits its result together with its removal. It returns nil if the row no longer
-	// has the token, and a [*HandlerError] if the application's function has failed. Once ctx is done, it
-	// returns promptly, and the attempt begins no further write.
+	// has the token, and a [*HandlerError] if the application's function has failed. The error
+	// matches [ErrCrashed] if the job's process has ended. Once ctx is done, Run returns promptly, and the
+	// attempt begins no further write.
 	Run(ctx context.Context, token string, attempt int) error
-	// Amend stores amendments with one write.
+	// Amend stores amendments with one write. A queue makes one such call at a time.
 	Amend(ctx context.Context, amendments []Amendment) error
 }
 
@@ -55,7 +53,7 @@ type Attempt struct {
 	Identity placement.Identity
 	Name     string
 	To       string // empty for a job
-	Number   int    // from 1
+	Number   int    // one more than the handler's earlier failures
 	Result   Result
 	Err      error     // nil for Done and Aborted
 	Next     time.Time // of the next attempt, if Err is not nil
@@ -92,82 +90,18 @@ type Runner struct {
 	config        Config
 	draining      context.Context // done once Drain is called
 	beginDraining func()
+	slots         slots
+	suspects      suspects
 
 	mu      sync.Mutex
-	slots   map[slotGroup]chan struct{} // semaphores
 	running int
 	idle    chan struct{} // closed once running is zero; nil unless a drain is waiting
 }
 
-// slotGroup identifies the attempts that share the limit [RunningMax]. Each job name and each receiving kind
-// has its own group, so that a slow one does not delay the others.
-type slotGroup struct {
-	kind    string
-	jobName string // empty for the deliveries to kind
-}
-
-// NewRunner returns a runner without keys. A runner has a goroutine for each running attempt and no other, so
-// it needs no Close.
+// NewRunner returns a runner without keys. A runner has goroutines only for its attempts and their writes, so it
+// needs no Close.
 func NewRunner(c Config) *Runner {
-	r := &Runner{config: c, slots: map[slotGroup]chan struct{}{}}
+	r := &Runner{config: c}
 	r.draining, r.beginDraining = context.WithCancel(context.Background())
 	return r
-}
-
-// Drain begins the part of a graceful stop in which running jobs finish. The agent and a Go member both call
-// it. It returns a channel that is closed once no attempt is running. The caller should keep serving its keys
-// until then, or until its own time limit, because a request for a stopping key would have to wait for that
-// key's jobs.
-//
-// From now on, a key whose job becomes due moves to another member instead of starting the job, because the
-// next owner has more time for it. So the member should already be cordoned, or the cluster may place the key
-// on it again. Messages are still delivered: they are quick, and a request may be waiting for the reply to
-// one.
-func (r *Runner) Drain() <-chan struct{} {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.beginDraining()
-	if r.idle == nil {
-		r.idle = make(chan struct{})
-	}
-	idle := r.idle
-	r.signalIfIdle()
-	return idle
-}
-
-func (r *Runner) drains() bool { return r.draining.Err() != nil }
-
-// countAttempts changes the number of running attempts, for which a drain waits.
-func (r *Runner) countAttempts(delta int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.running += delta
-	r.signalIfIdle()
-}
-
-func (r *Runner) signalIfIdle() {
-	if r.running == 0 && r.idle != nil {
-		close(r.idle)
-		r.idle = nil
-	}
-}
-
-// inSlot waits until fewer than [RunningMax] attempts of a group are running, and then calls work. It returns
-// the cause of ctx if ctx is done first.
-func (r *Runner) inSlot(ctx context.Context, group slotGroup, work func() error) error {
-	r.mu.Lock()
-	slots := r.slots[group]
-	if slots == nil {
-		slots = make(chan struct{}, RunningMax)
-		r.slots[group] = slots
-	}
-	r.mu.Unlock()
-
-	select {
-	case slots <- struct{}{}:
-		defer func() { <-slots }()
-		return work()
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

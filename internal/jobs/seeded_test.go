@@ -124,25 +124,14 @@ func (w *world) faultyDeliver(ctx context.Context, d Delivery) (Ack, error) {
 	return ack, err
 }
 
-// ringAlarms wakes each key that has an entry, as the cluster would.
-func (w *world) ringAlarms() {
-	for ctxtime.Wait(w.Context(), recoveryDelay) {
-		for _, key := range seededKeys {
-			if len(w.row(key).entries()) > 0 {
-				w.owner(key).alarm()
-			}
-		}
-	}
-}
-
 func (w *world) awaitEmptyRows() {
 	hasEntries := func(key string) bool { return len(w.row(key).entries()) > 0 }
-	for begin := time.Now(); time.Since(begin) < 3*backoffMax; {
+	for begin := time.Now(); time.Since(begin) < 10*time.Minute; {
 		if time.Sleep(time.Minute); !slices.ContainsFunc(seededKeys, hasEntries) { // late copies have arrived too
 			return
 		}
 	}
-	w.Error("entries are left, although nothing has failed for hours")
+	w.Error("entries are left, although nothing has failed for minutes")
 }
 
 func (w *world) checkJobs(key string) {

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -53,6 +54,10 @@ func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report 
 		q = j.open(a)
 	}
 	j.mu.Unlock()
+	// The runner may deliver a message before its stored time, so a sweep must not release the key after its visit.
+	if report.IsWhole && slices.ContainsFunc(report.Put, func(e jobs.Entry) bool { return e.IsMessage() }) {
+		j.run.keys.ObserveAlarm(a)
+	}
 	if q != nil {
 		q.Report(*report)
 	}

@@ -141,8 +141,8 @@ func TestJobs_ClosedLinkBacksOff(t *testing.T) {
 		}
 		d.add(d.open(a), a.activate(&d.epochs, "1"), work, 0)
 		time.Sleep(95 * time.Second)
-		l.wantCount("a1 run", 7)
-		d.wantError("1", link.ErrClosed.Error())
+		l.wantCount("a1 run", 8) // the first crash does not count
+		d.wantError("1", "has crashed again")
 	})
 }
 
@@ -244,6 +244,43 @@ func TestJobs_Sweep(t *testing.T) {
 		a.wantKeys("after the sweep", 1)
 		l.awaitEvent("a1 result later")
 		l.wantCount("a1 run due", 1)
+	})
+}
+
+// 0.14.0 has stored a backoff of up to an hour for a message.
+func TestMessages_SweepEndsLongBackoff(t *testing.T) {
+	runLab(t, func(l *lab) {
+		d := l.newJobsDatabase()
+		failed := jobs.Entry{Token: "1-a", Name: "note", To: "doc/2", At: millisIn(time.Hour), Stamp: 1, Tries: 13, Error: "a bug"}
+		d.headers["1"] = *new(jobs.Header).With(failed)
+		d.open(d.newAgent("a1").start()).want("", link.OpSweep, link.Frame{TableID: jobsState.TableID, Keys: []string{"1"}})
+		time.Sleep(10 * time.Second)
+		l.wantCount("a1 message 2 from doc/1", 1)
+		if left := d.entries("1"); len(left) > 0 {
+			t.Errorf("got the entries %+v, want none", left)
+		}
+	})
+}
+
+func TestMessages_BlockedReceiverLeavesThreads(t *testing.T) {
+	runLab(t, func(l *lab) {
+		d := l.newJobsDatabase()
+		a := d.newAgent("a1").start()
+		threaded := jobsState
+		threaded.HasThreads = true
+		s := a.openState("a1", threaded, func(s *fakeState, call link.Frame) link.Frame {
+			if call.Op == link.OpReceive && call.Key == "blocked" {
+				return l.jobTakes("a1", time.Hour)(s, call)
+			}
+			return d.handle(s, call)
+		})
+		for i := range 20 {
+			d.add(s, a.activate(&d.epochs, strconv.Itoa(i)), messageTo("doc/blocked"), 0)
+		}
+		time.Sleep(time.Second)
+		d.add(s, a.activate(&d.epochs, "other"), messageTo("doc/healthy"), 0)
+		time.Sleep(time.Second)
+		l.wantCount("a1 message healthy", 1)
 	})
 }
 

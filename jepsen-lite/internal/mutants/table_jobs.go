@@ -27,83 +27,95 @@ func mutantsOf(pkg, checker string, rules []jobRule) (list []Mutant) {
 var runnerRules = []jobRule{
 	{
 		"job-starts-early", "a job starts before its time", "TestJob_RunsAtItsTimeWithOneWrite",
-		"queue.go", "&& max(e.At, l.pausedUntil) <= now", "&& l.pausedUntil <= now",
+		"lane.go", "case due <= now:", "case true:",
 	},
 	{
 		"job-without-timer", "a later job waits for an alarm", "TestJob_RunsAtItsTimeWithOneWrite",
-		"queue.go", "q.timer.Reset(delay)", "q.timer.Stop()",
+		"lane.go", "l.timer.Reset(delay)", "l.timer.Stop()",
 	},
 	{
 		"first-attempt-stored", "each job costs a further write", "TestJob_RunsAtItsTimeWithOneWrite",
-		"attempt.go", "if !isFirstAttempt {", "if !isFirstAttempt || true {",
+		"attempt.go", "if !a.mayStartUnrecorded {", "if true {",
 	},
 	{
 		"crash-not-recorded", "a job that kills its process runs again without a backoff", "TestJob_CrashesBackOff",
-		"attempt.go", "!hasRun && job.wasAddedUnder(q.epoch)", "!hasRun",
+		"attempt.go", "e.wasAddedUnder(a.queue.epoch)", "true",
 	},
 	{
 		"crash-never-stuck", "a job that kills its process raises no alert", "TestJob_CrashesBackOff",
-		"attempt.go", "isInterrupted && attempt >= stuckAttempt", "isInterrupted && false",
+		"attempt.go", "a.observeFailure(Attempt{Number: tries,", "q.observe(a.entry, Attempt{Number: tries,",
+	},
+	{
+		"move-counts", "a job that outlasts rollouts uses up its attempts", "TestSeededTiming",
+		"attempt.go", "\tif a.isRecorded {", "\tif false {",
+	},
+	{
+		"neighbours-crash-counts", "a job that kills its process uses up the attempts of others", "TestJob_NeighboursCrashDoesNotCount",
+		"attempt.go", "isSuspect && a.entry.Suspects == 1", "isSuspect",
 	},
 	{
 		"retry-not-recorded", "a side effect repeats throughout an outage of the database", "TestJob_WaitsForDatabase",
-		"attempt.go", "!hasRun && job.wasAddedUnder(q.epoch)", "job.wasAddedUnder(q.epoch)",
+		"attempt.go", "a.mayStartUnrecorded, a.hasOutcome = false, false", "a.hasOutcome = false",
 	},
 	{
-		"retry-without-pause", "an attempt that cannot be stored is repeated too soon", "TestJob_WaitsForDatabase",
-		"queue.go", "l.pause(retryPause)", "l.pause(retryPause / 10)",
+		"retry-without-pause", "an outage is retried every 0.7 s", "TestJob_Backoff",
+		"lane.go", "max(a.retryAt.UnixMilli(), time.Now().Add(retryPause).UnixMilli())", "time.Now().Add(retryPause).UnixMilli()",
 	},
 	{
 		"handler-backoff-short", "a handler's error repeats its side effect every 4 s", "TestJob_Backoff",
-		"attempt.go", "= backoffMax, stuckAttempt", "= outageBackoffMax, stuckAttempt",
+		"failure.go", "limit := jobBackoffMax", "limit := waitMax",
 	},
 	{
 		"outage-backoff-long", "a job waits for up to an hour after an outage", "TestJob_Backoff",
-		"attempt.go", ":= outageBackoffMax, stuckOutageAttempt", ":= backoffMax, stuckOutageAttempt",
+		"failure.go", "retryTime(a.waits, waitMax)", "retryTime(a.waits, jobBackoffMax)",
 	},
 	{
-		"never-stuck", "a job that keeps failing raises no alert", "TestJob_Backoff",
-		"attempt.go", "attempt.Number >= stuckFrom", "stuckFrom < 0",
+		"wait-writes", "each retry in an outage rewrites the row", "TestJob_Backoff",
+		"failure.go", "if isNewReason ||", "if true || isNewReason ||",
+	},
+	{
+		"never-stuck", "a job that keeps failing raises no alert", "TestStuck_AfterTenMinutes",
+		"failure.go", ">= stuckWait {", ">= 100*stuckWait {",
 	},
 	{
 		"unknown-job-runs", "a release runs a job whose name it lacks", "TestJob_UnknownNameWaits",
-		"queue.go", "case !q.key.HasJob(e.Name):", "case false:",
+		"lane.go", "case !q.key.HasJob(first.Name):", "case false:",
 	},
 	{
 		"canceled-job-goes-on", "a canceled job is not aborted", "TestJob_Aborts",
-		"queue.go", "e.own.cancel(errCanceled)", "_ = errCanceled",
+		"queue.go", "e.lane.cancel(errCanceled)", "_ = errCanceled",
 	},
 	{
 		"abort-is-failure", "an aborted attempt is stored as a failure", "TestJob_Aborts",
 		"attempt.go", "case ctx.Err() != nil:", "case false:",
 	},
 	{
-		"closed-queue-starts", "an activation that has ended starts a job", "TestQueue_ClosedStartsNothing",
-		"queue.go", "q.isClosed = true", "q.isClosed = false",
+		"closed-queue-starts", "an activation that has ended starts a delivery", "TestQueue_ClosedStartsNothing",
+		"lane.go", "l.cancel != nil || q.lifetime.Err() != nil", "l.cancel != nil",
 	},
 	{
 		"jobs-unlimited", "any number of jobs run at once", "TestRunner_LimitsEachName",
-		"runner.go", "make(chan struct{}, RunningMax)", "make(chan struct{}, 2*RunningMax)",
+		"attempt.go", "size: RunningMax", "size: 2 * RunningMax",
 	},
 	{
 		"jobs-share-limit", "one slow job delays those with other names", "TestRunner_LimitsEachName",
-		"attempt.go", "slotGroup{q.id.Kind, job.Name}", `slotGroup{q.id.Kind, "all"}`,
+		"attempt.go", "jobName: a.entry.Name", "jobName: \"all\"",
 	},
 	{
 		"drain-starts-job", "a draining member starts a job that it may have to abort", "TestDrain_MovesInsteadOfStarting",
-		"runner.go", "	r.beginDraining()\n", "",
+		"drain.go", "\tr.beginDraining()\n", "",
 	},
 	{
-		"drain-starts-next-job", "a draining member starts the job that a result has scheduled", "TestDrain_MovesAfterResult",
-		"queue.go", "&& l.awaitsMove():", "&& false:",
+		"drain-waits-for-slot", "a key whose job waits for a slot does not move during a drain", "TestDrain_EndsWaitForSlot",
+		"attempt.go", "func() { cancel(errDrains) }", "func() {}",
 	},
 	{
 		"drain-ignores-jobs", "a drain does not wait for running jobs", "TestDrain_MovesAfterResult",
-		"runner.go", "r.running == 0 && r.idle != nil", "r.idle != nil",
+		"drain.go", "r.running == 0 && r.idle != nil", "r.idle != nil",
 	},
 	{
-		"move-aborts-job", "a key moves although it has a running job", "TestDrain_StartsBesideRunningJob",
-		"queue.go", "(q.running == 0 || q.isMoving)", "true",
+		"move-aborts-job", "a key moves although it has a running job", "TestDrain_WaitsForRunningJob",
+		"drain.go", "d.runningJobs > 0 || d.isOver", "d.isOver",
 	},
 	{
 		"alarm-not-ahead", "each job that is due causes an alarm", "TestAlarmTime",
@@ -170,15 +182,15 @@ var messageRules = []jobRule{
 	},
 	{
 		"delivery-unlimited", "a delivery has any number of messages", "TestMessage_LeavesOnlyFloor",
-		"delivery.go", "min(len(messages), deliveryMax)", "len(messages)",
+		"lane.go", "min(len(l.entries), deliveryMax)", "len(l.entries)",
 	},
 	{
 		"new-message-ends-backoff", "each new message repeats an earlier one that has failed", "TestMessage_FailureHoldsUpOnlyItsRoute",
-		"queue.go", "if seen[e.route()] {", "if false {",
+		"lane.go", "case due <= now:", "case min(due, last.At) <= now:",
 	},
 	{
-		"waiting-messages-stay-due", "the messages behind a failed one keep the alarm due", "TestMessage_FailureHoldsUpOnlyItsRoute",
-		"delivery.go", "q.fail(ctx, messages, err)", "q.fail(ctx, messages[:1], err)",
+		"waiting-messages-stay-due", "the messages behind a failed one keep the alarm due", "TestMessage_BehindFailedOneIsNotDue",
+		"failure.go", "append(a.postponements(record.At), record)...", "record",
 	},
 	{
 		"any-ack-fits", "an empty ack repeats its delivery without a pause", "TestMessage_PausesAfterBadReply",
@@ -187,6 +199,14 @@ var messageRules = []jobRule{
 	{
 		"delivery-never-ends", "a silent receiver keeps its slot", "TestMessage_SilentReceiverDelaysNoOtherKind",
 		"delivery.go", "WithTimeout(ctx, deliveryTimeout)", "WithCancel(ctx)",
+	},
+	{
+		"old-backoff-stays", "a message waits for the hour that 0.14.0 has stored", "TestMessage_EndsLongBackoff",
+		"lane.go", "if e.IsMessage() && e.At >", "if false && e.At >",
+	},
+	{
+		"slow-delivery-keeps-slot", "a lost process delays all messages to its kind", "TestMessage_LimitsOpenDeliveries",
+		"slots.go", "\t\tofKind.free()\n", "\t\t_ = ofKind\n",
 	},
 	{
 		"gone-message-repeats", "a message that has left the row is delivered without a pause", "TestMessage_GoneFromRowIsDropped",

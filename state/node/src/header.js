@@ -17,6 +17,8 @@ import { notStored } from "./error.js";
  * @property {unknown} [args]
  * @property {number | undefined} [tries]
  * @property {string | undefined} [error]
+ * @property {number | undefined} [failedAt]
+ * @property {number | undefined} [suspects]
  * @property {string | undefined} [to]
  * @property {number | undefined} [stamp]
  * @property {boolean | undefined} [sent]
@@ -25,7 +27,7 @@ import { notStored } from "./error.js";
 /**
  * A change that the agent's runner makes to an entry, such as the record of a failed attempt.
  *
- * @typedef {Pick<Fields, "t" | "tries" | "error" | "stamp" | "sent"> & { at?: number, remove?: boolean }} Amendment
+ * @typedef {Pick<Fields, "t" | "tries" | "error" | "failedAt" | "suspects" | "stamp" | "sent"> & { at?: number, remove?: boolean }} Amendment
  */
 
 /** Estimates of the memory that an entry needs besides its text, and that a receipt needs. */
@@ -53,12 +55,14 @@ export class Entry {
   }
 
   /** @param {Amendment} amendment a field that it lacks stays as it is */
-  amended({ sent, at, tries, error, stamp }) {
+  amended({ sent, at, tries, error, failedAt, suspects, stamp }) {
     const fields = this.fields();
-    if (sent) Object.assign(fields, { sent, args: undefined, tries: undefined, error: undefined });
+    if (sent) Object.assign(fields, { sent, args: undefined, tries: undefined, error: undefined, failedAt: undefined });
     if (at) fields.at = at;
     if (tries) fields.tries = tries;
     if (error) fields.error = error;
+    if (failedAt) fields.failedAt = failedAt;
+    if (suspects !== undefined) fields.suspects = suspects || undefined; // zero removes the field
     // The stamp only rises. Otherwise an amendment that arrives late could put the message below its receiver's floor
     // again.
     if (stamp) fields.stamp = Math.max(fields.stamp ?? 0, stamp);

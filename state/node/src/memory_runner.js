@@ -127,7 +127,9 @@ export class MemoryRunner {
   async #fail({ state, owner }, { t, tries = 0 }, error) {
     this.#failures.set(t, error instanceof HandlerError ? error.cause : error);
     const [text] = describe(error).split("\n");
-    await state.jobs.amend(owner, [{ t, tries: tries + 1, error: text }]).catch(() => {}); // the test should see the first error
+    // As with the agent, only the handler's own failure counts, and not a missing handler or receiver.
+    const failures = error instanceof HandlerError ? tries + 1 : tries;
+    await state.jobs.amend(owner, [{ t, tries: failures, error: text }]).catch(() => {}); // the test should see the first error
   }
 
   /**

@@ -91,7 +91,9 @@ def _attempt(store: Memory, due: Due) -> Tasks:
             frame = {**owner.fields(), "token": entry["t"], "attempt": attempt}
             yield Task(state, Attempt(state._kind, Request(frame, lambda _: None)).run())
     except Exception as error:
-        record = {"t": entry["t"], "tries": attempt, "error": text_of(error)}
+        record = {"t": entry["t"], "error": text_of(error)}
+        if not entry.get("to"):  # _deliver counts the attempts of a message
+            record["tries"] = attempt
         yield Task(state, amend(owner, [record]))
         raise
 
@@ -107,7 +109,10 @@ def _deliver(store: Memory, due: Due) -> Tasks:
         )
     to = Owner(message["to"], TEST_EPOCH)
     delivery = Delivery(receiver._kind, to, {"from": owner.identity, "messages": [message]})
-    yield Task(receiver, delivery.run())
+    reply = yield Task(receiver, delivery.run())
+    # As with the agent, only the handler's own failure counts, and not a missing handler.
+    if reply["ack"].get("isHandlerError"):
+        yield Task(state, amend(owner, [{"t": message["t"], "tries": message.get("tries", 0) + 1}]))
     if delivery.error:
         raise delivery.error
     yield Task(state, amend(owner, [{"t": message["t"], "remove": True}]))

@@ -115,8 +115,12 @@ class Header:
             self.remove(amendment["t"])
             return
         if amendment.get("sent"):
-            entry = without(entry, "args", "tries", "error") | {"sent": True}
-        entry |= {name: amendment[name] for name in ("at", "tries", "error") if amendment.get(name)}
+            entry = without(entry, "args", "tries", "error", "failedAt") | {"sent": True}
+        for name in ("at", "tries", "error", "failedAt", "suspects"):
+            if amendment.get(name):
+                entry[name] = amendment[name]
+        if amendment.get("suspects") == 0:
+            entry = without(entry, "suspects")
         if amendment.get("stamp", 0) > entry.get("stamp", 0):
             entry["stamp"] = amendment["stamp"]
         self._put(entry, print_json(entry))

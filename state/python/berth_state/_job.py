@@ -29,7 +29,7 @@ class _JobFields(Generic[T]):
     value: T  # a copy of the key's value at the start of this attempt
     args: Any
     token: str  # the same in each attempt, so it can be the idempotency key of a side effect
-    attempt: int  # the number of this attempt, from 1
+    attempt: int  # from 1; only the job's own failures raise it, and not a move or an outage
     _update: Callable[[Any], Any] = field(repr=False)
 
 

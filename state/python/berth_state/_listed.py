@@ -14,7 +14,7 @@ class ListedJob(NamedTuple):
     id: str | None
     to: str | None  # the receiver of a message, as kind/key
     at: float  # of the next attempt, in Unix seconds
-    attempts: int
+    attempts: int  # the handler's own failures
     error: str | None  # the error of the last attempt
 
 

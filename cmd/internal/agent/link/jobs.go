@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -30,11 +31,17 @@ func (s *Server) HasJob(kind, name string) bool {
 
 // CallJobs sends OpRun, OpAmend or OpReceive to the State that handles a kind's jobs and messages.
 func (s *Server) CallJobs(ctx context.Context, kind string, call Frame) (Frame, error) {
-	l, finish, err := s.Use(ctx, Wanted{Kind: kind, HasJobs: true}, call.Op)
+	// The call waits for its thread only after its key's share, so Use gets no op.
+	l, finish, err := s.Use(ctx, Wanted{Kind: kind, HasJobs: true}, "")
 	if err != nil {
 		return Frame{}, err
 	}
 	defer finish()
+	freeThread, err := l.awaitThreadForKey(ctx, call.Op, call.Key)
+	if err != nil {
+		return Frame{}, err
+	}
+	defer freeThread()
 	if call.Op == OpRun {
 		return s.runJob(ctx, l, call)
 	}
@@ -58,8 +65,8 @@ func (s *Server) runJob(ctx context.Context, l *Link, call Frame) (Frame, error)
 	switch {
 	case errors.Is(err, errRecalled):
 		ctxtime.Wait(ctx, lastWriteTime)
-	case errors.Is(err, ErrClosed): // the job may have killed its process, so it gets the long backoff
-		err = &jobs.HandlerError{Err: err}
+	case errors.Is(err, ErrClosed):
+		err = fmt.Errorf("%w: %w", jobs.ErrCrashed, err)
 	}
 	return reply, err
 }

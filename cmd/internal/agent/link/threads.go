@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 )
 
@@ -13,6 +14,9 @@ const (
 	// threadsMax limits the running calls of a group, because each may need its own connection to the
 	// database.
 	threadsMax = 16
+	// keyThreadsMax limits those calls for one key. They wait for each other anyway, so a key that is blocked
+	// would otherwise take all threads.
+	keyThreadsMax = 4
 	// abandonedMax limits the calls of a group that the State was told to stop, but that are still running.
 	// Nothing can end a thread that hangs, so without a limit each retry would add another thread.
 	abandonedMax = 1024
@@ -24,12 +28,21 @@ type threadGroup struct {
 	callee    string        // for errors: the user's functions that the calls run
 	turns     chan struct{} // a semaphore of threadsMax; nil if the caller limits the calls itself
 	abandoned atomic.Int64
+
+	mu     sync.Mutex
+	shares map[string]*keyShare // of the keys that have calls
+}
+
+// keyShare limits the calls of a group for one key.
+type keyShare struct {
+	turns chan struct{} // a semaphore of keyThreadsMax
+	calls int           // that run or wait; guarded by the group's mutex
 }
 
 // newThreadGroups returns the group for each op that may run the user's code.
 func newThreadGroups() map[string]*threadGroup {
 	limited := func(callee string) *threadGroup {
-		return &threadGroup{callee: callee, turns: make(chan struct{}, threadsMax)}
+		return &threadGroup{callee: callee, turns: make(chan struct{}, threadsMax), shares: map[string]*keyShare{}}
 	}
 	deadlines := limited("on_deadline's")
 	return map[string]*threadGroup{
@@ -61,9 +74,56 @@ func (l *Link) awaitThread(ctx context.Context, op string) (finish func(), err e
 	if g.turns == nil {
 		return func() {}, nil
 	}
+	return l.awaitTurn(ctx, g.turns)
+}
+
+// awaitThreadForKey is awaitThread for a call of which one key may get many at once.
+func (l *Link) awaitThreadForKey(ctx context.Context, op, key string) (finish func(), err error) {
+	g := l.threads[op]
+	if g == nil || g.turns == nil {
+		return l.awaitThread(ctx, op)
+	}
+	share := g.countCalls(key, 1)
+	endTurn, err := l.awaitTurn(ctx, share.turns)
+	if err != nil {
+		g.countCalls(key, -1)
+		return nil, err
+	}
+	leaveShare := func() {
+		endTurn()
+		g.countCalls(key, -1)
+	}
+	freeThread, err := l.awaitThread(ctx, op)
+	if err != nil {
+		leaveShare()
+		return nil, err
+	}
+	return func() {
+		freeThread()
+		leaveShare()
+	}, nil
+}
+
+// countCalls adds delta to the calls for a key, and returns the key's share.
+func (g *threadGroup) countCalls(key string, delta int) *keyShare {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	share := g.shares[key]
+	if share == nil {
+		share = &keyShare{turns: make(chan struct{}, keyThreadsMax)}
+		g.shares[key] = share
+	}
+	if share.calls += delta; share.calls == 0 {
+		delete(g.shares, key)
+	}
+	return share
+}
+
+// awaitTurn takes a place in a semaphore.
+func (l *Link) awaitTurn(ctx context.Context, turns chan struct{}) (finish func(), err error) {
 	select {
-	case g.turns <- struct{}{}:
-		return func() { <-g.turns }, nil
+	case turns <- struct{}{}:
+		return func() { <-turns }, nil
 	case <-l.ctx.Done():
 		return nil, ErrClosed
 	case <-ctx.Done():
