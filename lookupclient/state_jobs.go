@@ -55,7 +55,7 @@ type Job[T, A any] struct {
 	// Args are the [JobOptions.Args] with which the job was scheduled.
 	Args A
 	// Token is the same in each attempt of a job, and differs between jobs. Pass it to other services as an
-	// idempotency key.
+	// idempotency key. A retry keeps it: see [JobOptions.ID].
 	Token string
 	// Attempt counts from 1. An attempt that was interrupted by a move or a crash may count too.
 	Attempt int
@@ -108,7 +108,8 @@ func HandleJob[T, A any](s *State[T], name string, handle func(ctx context.Conte
 			if err != nil {
 				return nil, err
 			}
-			return handle(ctx, &Job[T, A]{Key: j.Key, Value: j.Value, Args: args, Token: j.Token, Attempt: j.Attempt, update: j.update})
+			token := jobs.IdempotencyKey(j.Token)
+			return handle(ctx, &Job[T, A]{Key: j.Key, Value: j.Value, Args: args, Token: token, Attempt: j.Attempt, update: j.update})
 		},
 	}
 }

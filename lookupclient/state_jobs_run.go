@@ -152,7 +152,10 @@ func (j *keyJobs[T]) checkStorable(v T) error {
 // panic of that change as a [*jobs.HandlerError].
 func (j *keyJobs[T]) applyJobChange(v *T, h *jobs.Header, change Change[T]) (next *jobs.Header, err error) {
 	err = j.callJobCode(func() (err error) {
-		next, err = j.cell.applyChange(v, h, change)
+		next, err = j.cell.applyChange(v, h, func(v *T, key *Key) error {
+			key.finishesWork = true
+			return change(v, key)
+		})
 		return err
 	})
 	return next, err

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -29,32 +27,35 @@ var ErrNoService = errors.New("messages need a service.Service")
 //
 // If Schedule or Send returns an error, the whole change fails, even if the change ignores that error.
 type Key struct {
-	activation *Activation
-	handlers   *jobHandlers // nil for a State without jobs
-	reset      func()       // deletes the value
-	header     *jobs.Header
-	err        error
-	canSend    bool // a service.Service runs the member
-	isClosed   atomic.Bool
+	activation   *Activation
+	handlers     *jobHandlers // nil for a State without jobs
+	reset        func()       // deletes the value
+	header       *jobs.Header
+	err          error
+	canSend      bool // a service.Service runs the member
+	finishesWork bool // the change is that of a job or a message
+	isClosed     atomic.Bool
 }
 
 // JobOptions are the settings of [Key.Schedule]. All are optional.
 type JobOptions struct {
 	// ID names the job for [Key.Cancel], in up to 512 bytes. If the key already has a job with that ID, the
-	// new job replaces it, even if it is running.
+	// new job replaces it, even if it is running. If that job has failed, and has the same name and arguments,
+	// the new job is its retry, and keeps its [Job.Token].
 	ID string
 	// At is the earliest time at which the job runs. Default: now.
 	At time.Time
-	// Args is stored as up to 64 KiB of JSON, and is decoded into [Job.Args].
+	// Args is stored as up to 64 KiB and 256 levels of JSON, and is decoded into [Job.Args].
 	Args any
 }
 
 // Identity returns the key's identity.
 func (k *Key) Identity() placement.Identity { return k.activation.Identity }
 
-// Schedule adds a job whose name [HandleJob] has registered. It returns [ErrInvalid] for any other name, and
-// for invalid options. It returns [ErrLimit] if the arguments are too large, or if the key's jobs and
-// messages would exceed 1 MiB.
+// Schedule adds a job whose name [HandleJob] has registered. It returns [ErrInvalid] for any other name, for
+// invalid options, and for arguments that would not reach the handler exactly, such as those with data in an
+// unexported field. It returns [ErrLimit] if the arguments are too large or too deep, or if the key's jobs and
+// messages would exceed 1 MiB. In the change of a job or a message, that limit is 3 MiB.
 func (k *Key) Schedule(name string, options JobOptions) error {
 	k.checkOpen()
 	return k.record("schedule", name, k.schedule(name, options))
@@ -68,7 +69,7 @@ func (k *Key) schedule(name string, options JobOptions) (err error) {
 	if len(options.ID) > jobs.IDBytesMax || !utf8.ValidString(options.ID) {
 		return fmt.Errorf("%w: ID %.80q: must be up to %d bytes of UTF-8", ErrInvalid, options.ID, jobs.IDBytesMax)
 	}
-	job := jobs.Entry{Name: name, ID: options.ID, At: time.Now().UnixMilli()}
+	job := jobs.Entry{Token: jobs.NewToken(k.activation.Epoch), Name: name, ID: options.ID, At: time.Now().UnixMilli()}
 	if !options.At.IsZero() {
 		if job.At, err = alarms.Millis(options.At); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -81,22 +82,29 @@ func (k *Key) schedule(name string, options JobOptions) (err error) {
 	if err := handler.checkArgs(job.Args); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	k.Cancel(options.ID)
-	return k.add(job)
+	return k.grow(k.header.WithJob(job))
 }
 
-// Cancel removes the job with an ID, if there is one. If that job is running, its context is canceled, and
-// its result is not stored.
-func (k *Key) Cancel(id string) {
+// Cancel removes the job with an ID. If there is no such job, it removes the jobs that have that name and no ID.
+// If a removed job is running, its context is canceled, and its result is not stored.
+//
+// Nothing needs to match. But if the only matches are jobs that have that name and another ID, they would still
+// run, so the change fails with [ErrInvalid].
+func (k *Key) Cancel(idOrName string) {
 	k.checkOpen()
-	if id != "" {
-		k.header = k.header.WithoutID(id)
+	if idOrName == "" {
+		return
+	}
+	var ok bool
+	if k.header, ok = k.header.WithCanceled(idOrName); !ok {
+		_ = k.record("cancel", idOrName, fmt.Errorf("%w: each job with that name has an ID; pass the ID", ErrInvalid))
 	}
 }
 
 // Send adds a message for another identity, or for the key itself. The receiver's State must handle that
 // name, with [HandleMessage] or its counterpart in another language. The message changes its receiver exactly
-// once, after the earlier messages from this key to that receiver.
+// once, after the earlier messages from this key to that receiver. If a handler in Go has a type that would
+// lose some of the arguments, the message waits with an error.
 //
 // Send returns the errors of [Key.Schedule], and [ErrNoService].
 func (k *Key) Send(to placement.Identity, name string, args any) error {
@@ -119,7 +127,8 @@ func (k *Key) send(to placement.Identity, name string, args any) error {
 		return err
 	}
 	now := time.Now().UnixMilli()
-	return k.add(jobs.Entry{Name: name, To: to.String(), At: now, Stamp: now, Args: text})
+	message := jobs.Entry{Token: jobs.NewToken(k.activation.Epoch), Name: name, To: to.String(), At: now, Stamp: now, Args: text}
+	return k.grow(k.header.With(message))
 }
 
 // Delete has the effect of [State.Delete]: the change's value becomes zero immediately, and the key's jobs
@@ -130,13 +139,17 @@ func (k *Key) Delete() {
 	k.header = k.header.WithoutJobs()
 }
 
-func (k *Key) add(e jobs.Entry) error {
-	e.Token = jobs.NewToken(k.activation.Epoch)
-	k.header = k.header.With(e)
-	if size := k.header.EntriesBytes(); size > jobs.EntriesBytesMax {
-		return fmt.Errorf("%w: the key's jobs and messages would have %d bytes of JSON, at most %d are allowed",
-			ErrLimit, size, jobs.EntriesBytesMax)
+// grow replaces the header with one that has a new entry, unless that exceeds the limit. A replacement that needs
+// no further room is always allowed.
+func (k *Key) grow(next *jobs.Header) error {
+	limit := jobs.EntriesBytesMax
+	if k.finishesWork {
+		limit = jobs.FinishingBytesMax
 	}
+	if size := next.EntriesBytes(); size > limit && size > k.header.EntriesBytes() {
+		return fmt.Errorf("%w: the key's jobs and messages would have %d bytes of JSON, at most %d are allowed", ErrLimit, size, limit)
+	}
+	k.header = next
 	return nil
 }
 
@@ -169,39 +182,24 @@ func encodeArgs(args any) (json.RawMessage, error) {
 	if args == nil {
 		return nil, nil
 	}
-	text, err := jobs.CompactJSON(args)
-	if err == nil {
-		err = roundtrip.CheckStrings(args, text)
-	}
+	text, err := roundtrip.EncodeArgs(args)
 	switch {
+	case errors.Is(err, roundtrip.ErrTooDeep):
+		return nil, fmt.Errorf("%w: the arguments: %w", ErrLimit, err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: the arguments: %w", ErrInvalid, err)
 	case len(text) > jobs.ArgsBytesMax:
 		return nil, fmt.Errorf("%w: the arguments have %d bytes of JSON, at most %d are allowed", ErrLimit, len(text), jobs.ArgsBytesMax)
-	// A json.RawMessage can contain invalid UTF-8. The database would then reject the write of the whole
-	// batch.
-	case !utf8.Valid(text):
-		return nil, fmt.Errorf("%w: the JSON of the arguments is not UTF-8", ErrInvalid)
-	case string(text) == "{}" && hasOnlyUnexportedFields(reflect.TypeOf(args)):
-		return nil, fmt.Errorf("%w: the arguments' type %T has no exported field, so JSON would store nothing", ErrInvalid, args)
 	}
 	return text, nil
 }
 
-func hasOnlyUnexportedFields(t reflect.Type) bool {
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-	hasFields := t.Kind() == reflect.Struct && t.NumField() > 0
-	return hasFields && !slices.ContainsFunc(reflect.VisibleFields(t), reflect.StructField.IsExported)
-}
-
 // decodeArgs decodes the arguments of a job or a message. It returns the zero value if there are none.
-func decodeArgs[A any](text json.RawMessage) (args A, _ error) {
+func decodeArgs[A any](text json.RawMessage) (args A, err error) {
 	if len(text) == 0 {
 		return args, nil
 	}
-	if err := json.Unmarshal(text, &args); err != nil {
+	if args, err = roundtrip.DecodeArgs[A](text); err != nil {
 		return args, fmt.Errorf("the arguments do not fit the handler: %w", err)
 	}
 	return args, nil

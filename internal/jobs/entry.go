@@ -19,6 +19,9 @@ const (
 	// EntriesBytesMax limits all jobs and pending messages of a key together, as JSON. The limit applies only
 	// to a change that adds an entry. So a full header can still record failures, and become empty again.
 	EntriesBytesMax = 1 << 20
+	// FinishingBytesMax replaces EntriesBytesMax for the changes of jobs and messages. Otherwise two full keys
+	// could never reply to each other, and so would stay full. It must stay below [DeliveryBytesMax].
+	FinishingBytesMax = 3 << 20
 	// ReceiptsMax limits the receipts of a key. While a key has that many, further messages to it wait in
 	// their senders' rows.
 	ReceiptsMax = 20_000

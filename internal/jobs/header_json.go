@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -18,18 +17,8 @@ type encodedEntry struct {
 }
 
 func encodeEntry(e Entry) *encodedEntry {
-	text, _ := CompactJSON(e) // only invalid Args could fail
+	text, _ := MarshalEnvelope(e) // only invalid Args could fail
 	return &encodedEntry{Entry: e, json: text}
-}
-
-// CompactJSON is json.Marshal without its escapes for HTML. The libraries for other languages write none, and the
-// same data must count the same toward a limit in each language.
-func CompactJSON(v any) ([]byte, error) {
-	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(v)
-	return bytes.TrimSuffix(text.Bytes(), []byte("\n")), err
 }
 
 // ParseHeader is the inverse of [Header.Encode].
@@ -42,7 +31,7 @@ func ParseHeader(text string) (*Header, error) {
 		Receipts []string `json:"receipts"`
 		Floor    int64    `json:"floor"`
 	}
-	if err := json.Unmarshal([]byte(text), &stored); err != nil {
+	if err := UnmarshalEnvelope([]byte(text), &stored); err != nil {
 		return nil, fmt.Errorf("the first line of the row, which has its jobs, is invalid: %w", err)
 	}
 	h := &Header{receipts: stored.Receipts, floor: stored.Floor}

@@ -40,7 +40,7 @@ const (
 	// its service, whose response must not be mistaken for an ack.
 	headerAck = "Berth-Ack"
 
-	// DeliveryBytesMax limits a delivery as JSON. It leaves room for a header of [EntriesBytesMax] whose
+	// DeliveryBytesMax limits a delivery as JSON. It leaves room for a header of [FinishingBytesMax] whose
 	// entries the runner has amended.
 	DeliveryBytesMax = 4 << 20
 	ackBytesMax      = 64 << 10
@@ -86,15 +86,12 @@ func hashOf(secret string) string {
 
 // Deliver implements [Config.Deliver].
 func (p *Post) Deliver(ctx context.Context, d Delivery) (ack Ack, _ error) {
-	var body bytes.Buffer
-	encoder := json.NewEncoder(&body)
-	// An escape has six bytes, so escaped arguments could exceed DeliveryBytesMax.
-	encoder.SetEscapeHTML(false)
-	if err := encoder.Encode(d); err != nil {
+	body, err := MarshalEnvelope(d)
+	if err != nil {
 		return ack, err
 	}
 	query := url.Values{"from": {d.From}, "to": {d.To}}
-	req, err := http.NewRequestWithContext(ctx, method, path+"?"+query.Encode(), &body)
+	req, err := http.NewRequestWithContext(ctx, method, path+"?"+query.Encode(), bytes.NewReader(body))
 	if err != nil {
 		return ack, err
 	}
@@ -174,7 +171,11 @@ func (p *Post) listSenders() (any, error) {
 // receive stores the delivery.
 func Serve(w http.ResponseWriter, req *http.Request, receive func(ctx context.Context, d Delivery) (Ack, error)) {
 	var d Delivery
-	if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, DeliveryBytesMax)).Decode(&d); err != nil {
+	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, DeliveryBytesMax))
+	if err == nil {
+		err = UnmarshalEnvelope(body, &d)
+	}
+	if err != nil {
 		http.Error(w, "berth: invalid delivery: "+err.Error(), http.StatusBadRequest)
 		return
 	}

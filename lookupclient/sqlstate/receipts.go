@@ -1,13 +1,11 @@
 package sqlstate
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"unicode/utf8"
 
@@ -67,23 +65,21 @@ func digest(b []byte) string {
 // marshalWhole is json.Marshal, but rejects a struct of which JSON would have no field.
 func marshalWhole(v any) ([]byte, error) {
 	text, err := json.Marshal(v)
-	if err == nil && bytes.Contains(text, []byte("{}")) {
-		err = checkNested(reflect.ValueOf(v))
+	if err == nil {
+		err = asValueError(roundtrip.CheckStructs(v, text))
 	}
 	return text, err
 }
 
 // withResult completes a blank receipt. It also returns the result as a repetition will get it.
 func withResult[R any](blank receipt, result R) (receipt, R, error) {
-	text, err := marshalWhole(&result)
+	text, err := roundtrip.Encode(&result)
 	switch {
 	case err != nil:
 	case len(text) > ResultBytesMax:
 		err = fmt.Errorf("it has %d bytes of JSON, at most %d are allowed", len(text), ResultBytesMax)
 	case !utf8.Valid(text): // a json.RawMessage may have any bytes
 		err = errors.New("it is not UTF-8")
-	default:
-		err = roundtrip.CheckStrings(&result, text)
 	}
 	if err != nil {
 		return "", result, fmt.Errorf("%w: encode the result: %w", ErrValue, err)

@@ -1,7 +1,6 @@
 package sqlstate
 
 import (
-	"bytes"
 	"database/sql"
 	"encoding/json"
 	"errors"
@@ -16,8 +15,10 @@ import (
 // ValueBytesMax is the size of the largest value, as JSON.
 const ValueBytesMax = 1 << 20
 
-// ErrValue means that a value exceeds [ValueBytesMax], cannot be encoded or decoded, or would be altered
-// by JSON. It also means that a stored value has a higher [Options.Schema], or data in a field that the type
+// ErrValue means that a value exceeds [ValueBytesMax] or 256 levels of nesting, cannot be encoded or decoded,
+// or would be altered by JSON.
+//
+// It also means that a stored value has a higher [Options.Schema], or data in a field that the type
 // lacks. The stored value is unchanged. If it is the cause, its identity does not activate in this process
 // until you have repaired it.
 var ErrValue = errors.New("invalid value")
@@ -27,21 +28,12 @@ var ErrValue = errors.New("invalid value")
 // The schema number is a prefix that makes the column invalid JSON. So the versions of this package
 // that know no schema numbers refuse the value too, whereas they would ignore another column.
 func encode[T any](v T, schema int) (sql.NullString, error) {
-	value := reflect.ValueOf(&v).Elem()
-	if value.IsZero() {
+	if reflect.ValueOf(&v).Elem().IsZero() {
 		return sql.NullString{}, nil
 	}
-	b, err := json.Marshal(&v) // a pointer, or methods with pointer receivers would be ignored
-	if err == nil {
-		err = roundtrip.CheckStrings(&v, b)
-	}
+	b, err := roundtrip.Encode(&v)
 	if err != nil {
-		return sql.NullString{}, fmt.Errorf("%w: %w", ErrValue, err)
-	}
-	if bytes.Contains(b, []byte("{}")) { // which is how JSON encodes a struct without exported fields
-		if err := checkNested(value); err != nil {
-			return sql.NullString{}, err
-		}
+		return sql.NullString{}, asValueError(err)
 	}
 	if schema == 0 {
 		return sql.NullString{String: string(b), Valid: true}, nil
@@ -80,7 +72,7 @@ func decodeWhole[T any](column sql.NullString, ownSchema int) (T, error) {
 	if err != nil || !column.Valid || mayDropFields {
 		return v, err
 	}
-	if fields := droppedFields(text, &v); len(fields) > 0 {
+	if fields := roundtrip.UnknownFields(text, &v); len(fields) > 0 {
 		return zero, fmt.Errorf("%w: the type lacks the stored fields %q: run a release that has them, or raise Options.Schema to drop them",
 			ErrValue, fields)
 	}
@@ -100,6 +92,25 @@ func reload[T any](v T, column sql.NullString, schema int) (T, error) {
 	}
 	_, text := splitSchema(column.String)
 	return loaded, checkUnrounded(text, loaded)
+}
+
+// checkUnrounded returns ErrValue if decoding has rounded an integer. decoded is the result of decoding text,
+// which a T has produced.
+func checkUnrounded[T any](text string, decoded T) error {
+	if roundtrip.IsPlainData[T]() {
+		return nil
+	}
+	return asValueError(roundtrip.CheckUnrounded(text, new(decoded)))
+}
+
+// checkType returns ErrValue for a struct that would seem to work, and lose everything when its identity moves.
+func checkType[T any]() error { return asValueError(roundtrip.CheckType[T]()) }
+
+func asValueError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", ErrValue, err)
 }
 
 // splitSchema returns the schema number and the JSON of a column. An invalid prefix stays in the JSON.

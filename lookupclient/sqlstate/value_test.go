@@ -107,3 +107,17 @@ func TestDecode_InvalidSchemaPrefix(t *testing.T) {
 		}
 	}
 }
+
+func TestEncode_Nesting(t *testing.T) {
+	type list struct{ Next *list }
+	var v *list
+	for range 256 {
+		v = &list{v}
+	}
+	if _, err := encode(v, 0); err != nil {
+		t.Errorf("256 levels: got %v, want no error", err)
+	}
+	if _, err := encode(&list{v}, 0); !errors.Is(err, ErrValue) {
+		t.Errorf("257 levels: got %v, want ErrValue", err)
+	}
+}

@@ -9,13 +9,13 @@ import (
 	"unicode/utf8"
 )
 
-// CheckStrings returns an error if encoding v has altered a string. text is the JSON of v. encoding/json
+// checkStrings returns an error if encoding v has altered a string. text is the JSON of v. encoding/json
 // silently replaces bytes that are not valid UTF-8 with U+FFFD.
 //
-// That character can also be genuine, so CheckStrings encodes v again, strictly, to tell the two cases apart.
+// That character can also be genuine, so checkStrings encodes v again, strictly, to tell the two cases apart.
 // It does so only if text contains U+FFFD, because the strict encoder also rejects raw JSON with half of a
 // surrogate pair, which is stored unchanged.
-func CheckStrings(v any, text []byte) error {
+func checkStrings(v any, text []byte) error {
 	if !bytes.Contains(text, []byte(string(utf8.RuneError))) {
 		return nil
 	}
@@ -23,4 +23,9 @@ func CheckStrings(v any, text []byte) error {
 		return fmt.Errorf("JSON would alter a string that is not UTF-8; use []byte or strings.ToValidUTF8: %w", err)
 	}
 	return nil
+}
+
+// countReplacements returns how often some JSON has the character U+FFFD, with or without an escape.
+func countReplacements(text []byte) int {
+	return bytes.Count(text, []byte(string(utf8.RuneError))) + bytes.Count(bytes.ToLower(text), []byte(`\ufffd`))
 }

@@ -8,14 +8,15 @@
 import { randomUUID } from "node:crypto";
 import { inspect, types } from "node:util";
 import { AHEAD_MAX_MS, EARLIEST } from "./alarm.js";
-import { Entry } from "./header.js";
+import { encodeArgs } from "./args.js";
+import { Entry, idempotencyKeyOf, RETRY_SEPARATOR } from "./header.js";
 import { encode, isContainer } from "./value.js";
 
 // The same limits as in Go's packages jobs and placement.
 const NAME_BYTES_MAX = 64;
 const ID_BYTES_MAX = 512;
-const ARGS_BYTES_MAX = 64 << 10;
 const ENTRIES_BYTES_MAX = 1 << 20;
+const FINISHING_BYTES_MAX = 3 << 20;
 const KEY_BYTES_MAX = 512;
 const KIND = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
@@ -27,6 +28,7 @@ const SCHEDULE_OPTIONS = ["id", "at", "args"];
 export class Draft {
   #owner;
   #jobNames;
+  #bytesMax;
   #isOpen = true;
   /** @type {string | undefined} the value as JSON when the change called delete */
   deletedText;
@@ -35,11 +37,13 @@ export class Draft {
    * @param {Header} header before the change
    * @param {Owner} owner
    * @param {ReadonlySet<string>} jobNames
+   * @param {boolean} isRequest other changes get a higher limit, or two full keys could never reply to each other
    */
-  constructor(header, owner, jobNames) {
+  constructor(header, owner, jobNames, isRequest) {
     this.header = header;
     this.#owner = owner;
     this.#jobNames = jobNames;
+    this.#bytesMax = isRequest ? ENTRIES_BYTES_MAX : FINISHING_BYTES_MAX;
   }
 
   close() {
@@ -70,13 +74,24 @@ export class Draft {
       throw new TypeError("the only options of schedule are id, at and args: write key.schedule(name, { args: { ... } })");
     }
     const { id, at, args } = /** @type {any} */ (options);
-    const others = id === undefined ? this.header : this.#withoutJob(id);
-    this.#add(others, { t: this.#newToken(), name, id, at: at === undefined ? Date.now() : toMilliseconds(at), args });
+    const replaced = id === undefined ? undefined : this.#jobWith(id);
+    const job = { t: this.#newToken(), name, id, at: at === undefined ? Date.now() : toMilliseconds(at), args: encodeArgs(name, args) };
+    // A failed attempt may have had its side effect, so a retry keeps the idempotency key. Its whole token is still new,
+    // so that a running attempt of the replaced job can store nothing.
+    if (replaced && isRetry(job, replaced.fields())) job.t += RETRY_SEPARATOR + idempotencyKeyOf(replaced.token);
+    const others = replaced ? this.header.without((entry) => entry === replaced) : this.header;
+    this.#add(others, job);
   }
 
-  /** @param {string} id */
-  cancel(id) {
-    this.header = this.#withoutJob(id);
+  /** @param {string} idOrName */
+  cancel(idOrName) {
+    const withID = this.#jobWith(idOrName);
+    const hasName = (/** @type {Entry} */ entry) => !entry.isMessage && entry.name === idOrName;
+    const others = this.header.without((entry) => (withID ? entry === withID : hasName(entry) && !entry.id));
+    if (others === this.header && others.entries.some(hasName)) {
+      throw new TypeError(`cancel(${inspect(idOrName)}) would remove nothing, because each job with that name has an id: pass its id`);
+    }
+    this.header = others;
   }
 
   /**
@@ -91,7 +106,7 @@ export class Draft {
     const now = Date.now();
     // A receiver's floor starts at zero, and the stamp must be above it, even if a test's fake clock starts at zero.
     const stamp = Math.max(now, 1);
-    this.#add(this.header, { t: this.#newToken(), name, at: now, args, to: `${kind}/${key}`, stamp });
+    this.#add(this.header, { t: this.#newToken(), name, at: now, args: encodeArgs(name, args), to: `${kind}/${key}`, stamp });
   }
 
   /** @param {object} value */
@@ -101,28 +116,23 @@ export class Draft {
   }
 
   /** @param {string} id */
-  #withoutJob(id) {
+  #jobWith(id) {
     checkText("the id of a job", id, ID_BYTES_MAX);
-    return this.header.without((entry) => entry.id === id);
+    return this.header.entries.find((entry) => entry.id === id);
   }
 
   /**
    * Adds an entry to the header. Only this method checks the header's size, so that a full header can still record
-   * failed attempts, and its jobs can finish.
+   * failed attempts, and its jobs can finish. A replacement that needs no further room is always allowed.
    *
    * @param {Header} others
    * @param {Fields} fields
    */
   #add(others, fields) {
-    const entry = new Entry(fields, encode(fields));
-    const argsBytes = entry.bytes > ARGS_BYTES_MAX ? Buffer.byteLength(JSON.stringify(fields.args)) : 0;
-    if (argsBytes > ARGS_BYTES_MAX) {
-      throw new RangeError(`the args of ${fields.name} have ${argsBytes} bytes of JSON, and the limit is 64 KiB: store the data elsewhere, and pass its ID`);
-    }
-    const header = others.with(entry);
-    if (header.entriesBytes > ENTRIES_BYTES_MAX) {
+    const header = others.with(new Entry(fields));
+    if (header.entriesBytes > Math.max(this.#bytesMax, this.header.entriesBytes)) {
       throw new RangeError(
-        `the jobs and messages of ${this.#owner.identity} would have ${header.entriesBytes} bytes of JSON, and the limit is 1 MiB: ` +
+        `the jobs and messages of ${this.#owner.identity} would have ${header.entriesBytes} bytes of JSON, and the limit is ${this.#bytesMax >> 20} MiB: ` +
         "wait until some have finished, or use more keys",
       );
     }
@@ -157,9 +167,9 @@ export class Key {
       draft.schedule(name, options);
     };
     /** @type {PublicKey["cancel"]} */
-    this.cancel = (id, ...surplus) => {
+    this.cancel = (idOrName, ...surplus) => {
       draft.checkCall("key.cancel(id)", surplus);
-      draft.cancel(id);
+      draft.cancel(idOrName);
     };
     /** @type {PublicKey["send"]} */
     this.send = (kind, key, name, args, ...surplus) => {
@@ -180,6 +190,17 @@ export class Key {
   [Symbol.toPrimitive]() {
     throw new TypeError("the second argument of a change is no text or number, but has schedule, cancel, send and delete");
   }
+}
+
+/**
+ * Reports whether a new job retries the job that it replaces.
+ *
+ * @param {Fields} job
+ * @param {Fields} replaced
+ */
+function isRetry(job, replaced) {
+  const hasFailed = Boolean(replaced.tries || replaced.error) || replaced.t.includes(RETRY_SEPARATOR);
+  return hasFailed && job.name === replaced.name && job.args === replaced.args;
 }
 
 /**

@@ -4,6 +4,7 @@
 //
 // berth's docs/internals/jobs.md describes the fields. Go's package jobs has the same operations.
 
+import { parseEnvelope } from "./envelope.js";
 import { notStored } from "./error.js";
 
 /**
@@ -14,7 +15,7 @@ import { notStored } from "./error.js";
  * @property {string} name
  * @property {string | undefined} [id]
  * @property {number} at
- * @property {unknown} [args]
+ * @property {string | undefined} [args] as JSON
  * @property {number | undefined} [tries]
  * @property {string | undefined} [error]
  * @property {number | undefined} [failedAt]
@@ -34,14 +35,25 @@ import { notStored } from "./error.js";
 const ENTRY_OVERHEAD_BYTES = 200;
 const RECEIPT_BYTES = 64;
 
+const BEFORE_ARGS = ',"args":';
+
+/** Separates the new token of a retry from the token of the job that it retries. */
+export const RETRY_SEPARATOR = ".";
+
+/** @param {string} token of a job, whose handler gets the result */
+export function idempotencyKeyOf(token) {
+  return token.slice(token.indexOf(RETRY_SEPARATOR) + 1);
+}
+
 /** An Entry is an immutable job or message. It keeps its JSON, so that a write encodes only the new entries. */
 export class Entry {
-  /**
-   * @param {Fields} fields
-   * @param {string} json of the fields
-   */
-  constructor(fields, json = JSON.stringify(fields)) {
+  /** @param {Fields} fields */
+  constructor({ args, ...fields }) {
+    // The arguments come last, so that the method fields can split them off.
+    const others = JSON.stringify(fields);
+    const json = args === undefined ? others : `${others.slice(0, -1)}${BEFORE_ARGS}${args}}`;
     this.token = fields.t;
+    this.name = fields.name;
     this.id = fields.id;
     this.at = fields.at;
     this.isMessage = Boolean(fields.to);
@@ -49,9 +61,13 @@ export class Entry {
     this.bytes = Buffer.byteLength(json);
   }
 
-  /** @returns {Fields} a new copy, which the application may modify */
+  /** @returns {Fields} a new copy */
   fields() {
-    return JSON.parse(this.json);
+    const end = this.json.indexOf(BEFORE_ARGS);
+    if (end < 0) return JSON.parse(this.json);
+    const fields = JSON.parse(`${this.json.slice(0, end)}}`);
+    fields.args = this.json.slice(end + BEFORE_ARGS.length, -1);
+    return fields;
   }
 
   /** @param {Amendment} amendment a field that it lacks stays as it is */
@@ -198,12 +214,13 @@ export function splitHeader(identity, column) {
  */
 function parseHeader(line) {
   try {
-    const stored = JSON.parse(line);
+    const stored = parseEnvelope(line);
     // Go prints an empty list as null.
     /** @type {Fields[]} */
     const jobs = stored.jobs ?? [];
     const receipts = stored.receipts ?? [];
     const floor = stored.floor ?? 0;
+    for (const { args } of jobs) JSON.parse(args ?? "null"); // the agent would reject a report with invalid JSON
     const hasValidEntries = jobs.every(({ t, at }) => typeof t === "string" && typeof at === "number");
     const isValid = line.startsWith("{") && hasValidEntries && Array.isArray(receipts) && typeof floor === "number";
     return isValid ? new Header(jobs.map((fields) => new Entry(fields)), receipts, floor) : undefined;

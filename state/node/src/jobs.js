@@ -7,8 +7,10 @@
 /** @import { Keys } from "./keys.js" */
 /** @import { Owner } from "./owner.js" */
 /** @import { Reports } from "./reports.js" */
+import { decodeArgs } from "./args.js";
 import { rejectNestedCall } from "./change.js";
 import { HandlerError, notStored, StateError } from "./error.js";
+import { idempotencyKeyOf } from "./header.js";
 import { keyOf } from "./owner.js";
 import { untilAborted } from "./turns.js";
 
@@ -108,8 +110,8 @@ export class Jobs {
       get value() {
         return (value ??= freezeAll(changes.valueOf(row)));
       },
-      args,
-      token: attempt.token,
+      args: argsOfJob(args),
+      token: idempotencyKeyOf(attempt.token),
       attempt: attempt.number,
       signal: attempt.signal,
       update: (/** @type {ChangeWithKey<any>} */ change) => {
@@ -134,7 +136,7 @@ export class Jobs {
    */
   async #update(attempt, change) {
     const { changes, store } = this.#parts;
-    const edit = changes.editOf(attempt.owner, change);
+    const edit = changes.editOf(attempt.owner, change, "handler");
     const stored = await store(attempt.owner, (row) => {
       checkRunning(attempt);
       if (!row.header.find(attempt.token)) throw notStored(`this job of ${attempt.owner.identity} was canceled, replaced or deleted`);
@@ -220,6 +222,15 @@ function toleratingStateError(update) {
     throw error;
   });
   return result;
+}
+
+/** @param {string | undefined} text */
+function argsOfJob(text) {
+  try {
+    return decodeArgs(text);
+  } catch (error) {
+    throw new HandlerError(error); // this is no outage, so it gets the long backoff
+  }
 }
 
 /** @param {unknown} value parsed JSON */

@@ -2,6 +2,7 @@
 
 import { connect } from "node:net";
 import { inspect } from "node:util";
+import { parseEnvelope, printEnvelope } from "./envelope.js";
 import { HandlerError } from "./error.js";
 
 /**
@@ -36,7 +37,13 @@ export class Link {
     // The link is plain TCP, because fetch would obey the application's proxy settings. An idle link must not keep the
     // process from exiting, so the socket is unref'd.
     this.#socket = connect({ host: url.hostname, port: Number(url.port), noDelay: true }).setEncoding("utf8").unref();
-    this.#socket.on("data", (text) => this.#receive(String(text)));
+    this.#socket.on("data", (text) => {
+      try {
+        this.#receive(String(text));
+      } catch (error) {
+        this.close(describe(error)); // the remaining frames are lost, so their calls would never end
+      }
+    });
     this.#socket.on("error", (error) => this.close(error.message));
     this.#socket.on("close", () => this.close());
     this.send({ ...hello, pid: process.pid, secret: url.pathname.slice(1) });
@@ -89,7 +96,7 @@ export class Link {
       this.#socket.cork();
       process.nextTick(() => this.#socket.uncork());
     }
-    this.#socket.write(`${JSON.stringify(frame)}\n`);
+    this.#socket.write(`${printEnvelope(frame)}\n`);
   }
 
   /** @param {string} text */
@@ -98,7 +105,7 @@ export class Link {
     lines[0] = this.#unread + lines[0];
     this.#unread = lines.pop() ?? "";
     for (const line of lines) {
-      const frame = JSON.parse(line);
+      const frame = parseEnvelope(line);
       if (frame.op === "stop") this.#running.get(frame.n)?.abort(new Error("berth agent has told this job or onDeadline to stop"));
       else if (frame.op) this.#reply(frame);
       else this.#deliver(frame);

@@ -6,6 +6,7 @@
 /** @import { Fields } from "./header.js" */
 /** @import { Parts } from "./jobs.js" */
 /** @import { Owner } from "./owner.js" */
+import { decodeArgs } from "./args.js";
 import { HandlerError, notStored, StateError } from "./error.js";
 import { keyOf, kindOf } from "./owner.js";
 
@@ -89,7 +90,7 @@ export class Messages {
 
     const handler = this.#handlers.get(name);
     if (!handler) throw notStored(`the option messages of the kind ${kindOf(owner.identity)} has no ${name} in this release`);
-    const message = { args, from: { kind: kindOf(from), key: keyOf(from) } };
+    const message = messageOf(args, { kind: kindOf(from), key: keyOf(from) });
     const received = { text: row.text, header: header.withReceipt(token) };
     return this.#parts.changes.applyOfHandler(owner, (value, key) => handler(value, key, message), received);
   }
@@ -102,5 +103,23 @@ export class Messages {
   async #forget(owner, messages) {
     await this.#parts.keys.call(owner, ({ text, header }) => ({ text, header: header.withoutReceipts(messages) }), "agent");
     return { applied: messages.length };
+  }
+}
+
+/**
+ * Returns the third argument of a handler. If the arguments cannot be decoded, only a handler that reads them fails. So a
+ * handler that does nothing can drop any message.
+ *
+ * @param {string | undefined} text of the arguments
+ * @param {{ kind: string, key: string }} from
+ */
+function messageOf(text, from) {
+  try {
+    return { args: decodeArgs(text), from };
+  } catch (error) {
+    return {
+      get args() { throw error; },
+      from,
+    };
   }
 }

@@ -16,6 +16,7 @@ from collections.abc import Callable, Generator
 from contextlib import suppress
 from typing import NamedTuple
 
+from . import _gevent
 from ._copies import Copies
 from ._error import StateError, not_stored, reason_of
 from ._link import Frame, Link, Request
@@ -57,6 +58,7 @@ class Agent:
         self._copies = copies
         self._guard = threading.Lock()
         self._link: Link | None = None
+        self._awaits_patches = False  # the link was closed for gevent
 
     def open(
         self, state: Frame, listen: Callable[[Link], object], handle: Callable[[Request], None]
@@ -142,9 +144,23 @@ class Agent:
         may_be_worker = not inherited.is_closed and inherited.right != "own"
         inherited.close()  # or the link would outlast the parent
         if may_be_worker and self._hello["hasThreads"]:  # an event loop stays in the parent
+            _gevent.call_after_fork(self._offer)
+
+    def before_patches(self) -> None:
+        """A link with a native thread could not wake the callers that wait on gevent's locks."""
+        link = self._link
+        if link and link.is_open and link.reader:
+            self._awaits_patches = True
+            link.close()
+            link.reader.join()  # after the patches, the end of a native thread raises an error
+
+    def after_patches(self) -> None:
+        if self._awaits_patches:
+            self._awaits_patches = False
             self._offer()
 
     def _offer(self) -> None:
+        _patches.watch()
         with suppress(StateError):  # the first call tries again, and reports a failure
             self._connect()
 
@@ -191,11 +207,17 @@ def _ask(link: Link, call: Frame, failure: str) -> Generator[Ask, Result, Frame]
     return reply
 
 
-def _after_fork() -> None:
-    for agent in list(_agents):
-        agent.after_fork()
+def _for_each_agent(method: Callable[[Agent], None]) -> Callable[[], None]:
+    def call() -> None:
+        for agent in list(_agents):
+            method(agent)
+
+    return call
 
 
 _agents: weakref.WeakSet[Agent] = weakref.WeakSet()
+_patches = _gevent.Patches(
+    _for_each_agent(Agent.before_patches), _for_each_agent(Agent.after_patches)
+)
 if hasattr(os, "register_at_fork"):  # Windows has no fork
-    os.register_at_fork(after_in_child=_after_fork)
+    os.register_at_fork(after_in_child=_for_each_agent(Agent.after_fork))

@@ -17,9 +17,10 @@ import inspect
 from collections.abc import Generator
 from typing import Any
 
+from ._args import decode_args
 from ._change import Change, Content, Edit, reject_nested_call
 from ._error import StateError, class_of, not_stored
-from ._header import Entry
+from ._header import Entry, idempotency_key_of
 from ._job import Canceled
 from ._kind import Kind
 from ._link import Request
@@ -61,8 +62,9 @@ class Attempt:
         self._reject_stopped()
 
         frame, value = self._request.frame, self._kind.decode(content.text)
-        fields = (frame["key"], value, entry.get("args"), self._token, frame["attempt"])
         self._request.is_handler_error = True
+        args = decode_args(entry.get("args"))
+        fields = (frame["key"], value, args, idempotency_key_of(self._token), frame["attempt"])
         result = yield RunJob(function, fields, self._canceled, self._prepare_update)
         _check_result(entry["name"], result)
         self._request.is_handler_error = False
@@ -73,7 +75,7 @@ class Attempt:
         return result
 
     def _commit(self, result: Any) -> Generator[Access, Any, None]:
-        change = None if result is None else self._kind.edit_of(result)
+        change = None if result is None else self._kind.edit_of(result, is_request=False)
 
         def finish(content: Content) -> Content:
             header = content.header.draft()
@@ -102,7 +104,7 @@ class Attempt:
     def _prepare_update(self, function: Any) -> tuple[Change, Access]:
         """Returns the Change for a call of job.update, and the step that stores it."""
         reject_nested_call()
-        change = self._kind.edit_of(function)
+        change = self._kind.edit_of(function, is_request=False)
         return change, Access(self._owner, self._guard(change))
 
     def _guard(self, edit: Edit) -> Edit:

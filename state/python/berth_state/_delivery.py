@@ -19,7 +19,7 @@ from typing import Any
 from ._change import Content
 from ._error import not_stored, text_of
 from ._header import Entry
-from ._job import Message, Sender
+from ._job import Message, Sender, message_of
 from ._kind import Kind
 from ._limits import BATCH_BYTES_MAX, RECEIPTS_MAX
 from ._link import Frame
@@ -80,9 +80,9 @@ class Delivery:
         elif function is None:
             self._fail(not_stored(f"the option messages of {identity} has no message {name}"))
         else:
-            received = Message(message.get("args"), self._sender)
+            received = message_of(message.get("args"), self._sender)
             try:
-                return self._kind.edit_of(_as_change(function, received))(content)
+                return self._kind.edit_of(_as_change(function, received), is_request=False)(content)
             except Exception as error:
                 if not self._kind.is_in_memory:  # in a unit test, run_jobs raises the error
                     logger.exception("the message %s to %s has failed", name, identity)

@@ -10,16 +10,22 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from ._args import check_syntax
+from ._envelope import parse_envelope
 from ._error import not_stored
-from ._limits import ENTRIES_BYTES_MAX
 from ._time import NEVER
 from ._value import print_json, size_of
 
 # An entry is a job, or a message if it has the field "to". It is a plain dict, so that fields which
-# only a newer version of the library knows survive a write.
+# only a newer version of the library knows survive a write. Its "args" are their JSON.
 Entry = dict[str, Any]
 
 PREFIX = "j"
+
+# Separates the new token of a retry from the token of the job that it retries.
+RETRY_SEPARATOR = "."
+
+_BEFORE_ARGS = ',"args":'
 
 
 @dataclass(slots=True)
@@ -57,31 +63,39 @@ class Header:
     def find(self, token: str) -> Entry | None:
         """Returns the entry with a token, or None. The caller gets its own copy."""
         text = self.texts.get(token)
-        entry: Entry | None = None if text is None else json.loads(text)
-        return entry
+        return None if text is None else _entry_of(text)
+
+    def find_job(self, id: str) -> Entry | None:
+        return self.find(self.tokens_by_id.get(id, ""))
+
+    def jobs_named(self, name: str) -> list[Entry]:
+        field = f'"name":{print_json(name)}'  # a search for this spares most entries their parse
+        found = (_entry_of(text) for text in self.texts.values() if field in text)
+        return [entry for entry in found if entry["name"] == name and not entry.get("to")]
 
     def entries(self) -> Iterator[Entry]:
-        return map(json.loads, self.texts.values())
+        return map(_entry_of, self.texts.values())
 
     def earliest(self) -> float:
         """Returns when the first entry is due, in Unix milliseconds, or NEVER."""
         at: float = min((entry["at"] for entry in self.entries()), default=NEVER)
         return at
 
-    def add(self, entry: Entry) -> None:
+    def add(self, entry: Entry, bytes_max: int) -> None:
         """Adds an entry, which replaces the job with the same id.
 
         If the header would become too large, it raises and changes nothing. Only this method checks
         that limit. So a full header can still record failed attempts, and its jobs can finish.
+        A replacement that needs no further room is always allowed.
         """
-        text = print_json(entry)
+        text = _text_of(entry)
         replaced = self.tokens_by_id.get(entry.get("id", ""))
         freed = _bytes_of(self.texts[replaced]) if replaced else 0
         size = len("[") + self.entries_bytes - freed + _bytes_of(text)
-        if size > ENTRIES_BYTES_MAX:
+        if size > bytes_max and _bytes_of(text) > freed:
             raise ValueError(
                 f"the key's jobs and pending messages would have {size} bytes of JSON, "
-                "and the limit is 1 MiB: pass smaller args, or use more keys"
+                f"and the limit is {bytes_max >> 20} MiB: pass smaller args, or use more keys"
             )
         if replaced:
             self.remove(replaced)
@@ -123,7 +137,7 @@ class Header:
             entry = without(entry, "suspects")
         if amendment.get("stamp", 0) > entry.get("stamp", 0):
             entry["stamp"] = amendment["stamp"]
-        self._put(entry, print_json(entry))
+        self._put(entry, _text_of(entry))
 
     def take_changed(self) -> Iterable[str]:
         """Returns the tokens of the entries that have changed, and starts a new record."""
@@ -162,7 +176,7 @@ def split_header(identity: str, column: str) -> tuple[Header, str | None]:
     try:
         if not newline:
             raise ValueError("it has no end")
-        return _parse(json.loads(line)), rest or None
+        return _parse(parse_envelope(line)), rest or None
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         message = f"the first line of {identity} is no header of jobs and messages: {error!r}"
         raise not_stored(message) from error
@@ -172,13 +186,37 @@ def without(entry: Entry, *names: str) -> Entry:
     return {name: value for name, value in entry.items() if name not in names}
 
 
+def idempotency_key_of(token: str) -> str:
+    """Returns the part of a job's token that its handler gets."""
+    return token.rpartition(RETRY_SEPARATOR)[2]
+
+
+def _text_of(entry: Entry) -> str:
+    """The arguments come last, so that _entry_of can split them off."""
+    if "args" not in entry:
+        return print_json(entry)
+    others = entry.copy()
+    args = others.pop("args")
+    return f"{print_json(others)[:-1]}{_BEFORE_ARGS}{args}}}"
+
+
+def _entry_of(text: str) -> Entry:
+    others, has_args, args = text.partition(_BEFORE_ARGS)
+    entry: Entry = json.loads(others + "}" if has_args else text)
+    if has_args:
+        entry["args"] = args[:-1]
+    return entry
+
+
 def _parse(fields: dict[str, Any]) -> Header:
     # Go prints an empty list as null.
     header = Header(receipts=tuple(fields.get("receipts") or ()), floor=int(fields.get("floor", 0)))
     for entry in fields.get("jobs") or ():
         if not isinstance(entry["t"], str) or not isinstance(entry["name"], str):
             raise TypeError("a token or a name is no string")
-        header._put(entry, print_json(entry))
+        if "args" in entry:
+            check_syntax(entry["args"])  # the agent would reject a report with invalid JSON
+        header._put(entry, _text_of(entry))
     header.take_changed()
     return header
 

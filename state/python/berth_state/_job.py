@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, Generic, NamedTuple, TypeVar, overload
 
+from ._args import decode_args
 from ._key import Key
 
 T = TypeVar("T")
@@ -79,6 +80,26 @@ class Message:
 
     args: Any
     sender: Sender
+
+
+class _UndecodableMessage(Message):
+    """Fails only a handler that reads args. So a handler that does nothing drops any message."""
+
+    _reason: str
+
+    def __init__(self, reason: str, sender: Sender) -> None:
+        vars(self).update(_reason=reason, sender=sender)  # the class is frozen
+
+    @property
+    def args(self) -> Any:
+        raise ValueError(self._reason)
+
+
+def message_of(args_text: str | None, sender: Sender) -> Message:
+    try:
+        return Message(decode_args(args_text), sender)
+    except ValueError as error:
+        return _UndecodableMessage(str(error), sender)
 
 
 JobFunction = Callable[[Job[T]], ChangeFunction[T] | None]

@@ -7,8 +7,9 @@ from inspect import CO_VARARGS
 from types import FunctionType, MethodType
 from typing import Any
 
-from ._header import Entry, Header
-from ._limits import ARGS_BYTES_MAX
+from ._args import encode_args
+from ._header import RETRY_SEPARATOR, Entry, Header, idempotency_key_of
+from ._limits import ENTRIES_BYTES_MAX, FINISHING_BYTES_MAX
 from ._names import check_id, check_name, receiver_of
 from ._time import Deadline, milliseconds_of_job, now_in_milliseconds
 from ._value import encode
@@ -34,9 +35,10 @@ class Key:
     ) -> None:
         """Adds a job, which runs until one result is stored. name is one of the option jobs.
 
-        id replaces the key's earlier job with that id, even one that is running.
+        id replaces the key's earlier job with that id, even one that is running. If that job has
+        failed, and has the same name and args, the new one keeps its token.
         at is Unix seconds, a datetime with a time zone, or None for now.
-        args is up to 64 KiB of JSON.
+        args follows the rules of a value, and is up to 64 KiB of JSON.
         """
         job_names = self._job_names_for("schedule", "jobs")
         if not isinstance(name, str) or name not in job_names:
@@ -48,10 +50,24 @@ class Key:
         self._add(entry | {"at": milliseconds_of_job(at)}, args)
 
     def cancel(self, id: str) -> None:
-        """Removes the job with an id, if there is one. A running attempt can store nothing more."""
+        """Removes the job with an id, or else the jobs that have that name and no id.
+
+        A running attempt can store nothing more. Nothing needs to match. But if the only matches
+        have that name and another id, they would still run, so cancel raises TypeError.
+        """
         self._job_names_for("cancel", "jobs")
         check_id(id)
         if token := self._change.header.tokens_by_id.get(id):
+            self._change.draft().remove(token)
+            return
+        named = self._change.header.jobs_named(id)
+        tokens = [job["t"] for job in named if not job.get("id")]
+        if named and not tokens:
+            raise TypeError(
+                f"cancel({id!r}) would remove nothing, because each job with that name has an id: "
+                "pass its id"
+            )
+        for token in tokens:
             self._change.draft().remove(token)
 
     def send(self, kind: str, key: str, name: str, args: Any = None) -> None:
@@ -74,11 +90,16 @@ class Key:
 
     def _add(self, entry: Entry, args: object) -> None:
         if args is not None:
-            entry["args"] = _checked_args(args)
+            entry["args"] = encode_args(args)
         # The token starts with the current epoch. If the agent finds a token with an earlier epoch,
         # it knows that a previous owner may already have begun an attempt.
         token = f"{self._change.epoch}-{secrets.token_hex(TOKEN_RANDOM_BYTES)}"
-        self._change.draft().add({"t": token} | entry)
+        # A failed attempt may have had its side effect, so a retry keeps the idempotency key. Its
+        # whole token is still new, so that a running attempt of the replaced job can store nothing.
+        replaced = self._change.header.find_job(entry["id"]) if "id" in entry else None
+        if replaced and _is_retry(entry, replaced):
+            token += RETRY_SEPARATOR + idempotency_key_of(replaced["t"])
+        self._change.draft().add({"t": token} | entry, self._change.entries_bytes_max)
 
     def _job_names_for(self, method: str, option: str) -> Collection[str]:
         self._reject_late_call()
@@ -102,11 +123,13 @@ class KeyedChange:
         epoch: int,
         header: Header,
         job_names: Collection[str] | None,
+        is_request: bool,
     ) -> None:
         """job_names is None for a State without the options jobs and messages."""
         self.epoch = epoch
         self.header = header
         self.job_names = job_names
+        self.entries_bytes_max = ENTRIES_BYTES_MAX if is_request else FINISHING_BYTES_MAX
         self.value: object = None
         self.deleted_text: str | None = None  # the value as JSON when key.delete was called
         self.is_running = False
@@ -164,11 +187,8 @@ def _required_parameters(function: object) -> tuple[str, ...]:
     return _required_parameters(method)[1:] if isinstance(method, FunctionType) else ()
 
 
-def _checked_args(args: object) -> object:
-    encoded = encode(args, "args")
-    if encoded.size > ARGS_BYTES_MAX:
-        raise ValueError(
-            f"args has {encoded.size} bytes of JSON, and the limit is 64 KiB: "
-            "keep large data in the value"
-        )
-    return encoded.value
+def _is_retry(job: Entry, replaced: Entry) -> bool:
+    """Reports whether a new job retries the job that it replaces."""
+    has_failed = replaced.get("tries") or replaced.get("error") or RETRY_SEPARATOR in replaced["t"]
+    is_same = job["name"] == replaced["name"] and job.get("args") == replaced.get("args")
+    return bool(has_failed) and is_same

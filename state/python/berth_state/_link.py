@@ -5,7 +5,6 @@ calls receive from a thread, and an AsyncState from its event loop.
 """
 
 import itertools
-import json
 import os
 import socket
 import threading
@@ -14,10 +13,10 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
+from ._envelope import parse_envelope, print_envelope
 from ._error import text_of
 from ._limits import TIMEOUT_SECONDS
 from ._log import logger
-from ._value import print_json
 
 # A frame is one line of JSON. With "op", it is a call with the number "n". Without "op", it is the
 # reply to the other side's call with that number.
@@ -63,6 +62,7 @@ class Link:
         )
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.on_close: Callable[[], object] = lambda: None
+        self.reader: threading.Thread | None = None  # the native thread that calls receive, if any
 
         self.right = "none"  # the right to serve: "none", "lent" or "own"
         # The higher of these two is the highest epoch that has ended. The first comes from the
@@ -105,6 +105,13 @@ class Link:
     def receive(self) -> None:
         """Waits for some frames, and handles them."""
         try:
+            self._receive()
+        except BaseException:
+            self.close()  # the reader ends, so each call on the link would wait for ever
+            raise
+
+    def _receive(self) -> None:
+        try:
             data = self.socket.recv(1 << 16)
         except TimeoutError:
             return  # the socket's timeout is only for sending; an idle link is fine
@@ -115,7 +122,7 @@ class Link:
             return
         *lines, self._unread = (self._unread + data).split(b"\n")
         for line in lines:
-            self._dispatch(json.loads(line))
+            self._dispatch(parse_envelope(line.decode()))
 
     def close(self) -> None:
         was_open, self.is_closed = self.is_open, True
@@ -157,7 +164,7 @@ class Link:
             on_reply(reply)
 
     def _send(self, frame: Frame) -> None:
-        line = print_json(frame).encode() + b"\n"
+        line = print_envelope(frame).encode() + b"\n"
         try:
             with self._sending:
                 self.socket.sendall(line)

@@ -43,7 +43,7 @@ func TestJobs_Ledger(t *testing.T) {
 	if !longtest.Full() {
 		classes = classes[seed%2:][:1]
 	}
-	program := buildAccounts(t)
+	program := buildService(t, "accounts")
 	for _, class := range classes {
 		t.Run(class, func(t *testing.T) {
 			b := startBank(t, class, program)
@@ -59,14 +59,23 @@ func TestJobs_Ledger(t *testing.T) {
 	}
 }
 
-// buildAccounts returns the path of the service in Go. It stays in the cache, so that a later test links nothing.
-func buildAccounts(t *testing.T) string {
-	path := proctest.RepoPath(".ci/cache/accounts")
-	build := exec.Command("go", "-C", testDir, "build", "-buildvcs=false", "-ldflags=-w", "-o", path, "./services/accounts")
+// buildService returns the path of a service in Go. It stays in the cache, so that a later test links nothing.
+func buildService(t *testing.T, name string) string {
+	path := proctest.RepoPath(".ci/cache/" + name)
+	build := exec.Command("go", "-C", testDir, "build", "-buildvcs=false", "-ldflags=-w", "-o", path, "./services/"+name)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
 	return path
+}
+
+// newInstanceInGo prepares the process of a program from buildService.
+func (s *shop) newInstanceInGo(program string) *proctest.Agent {
+	a := &proctest.Agent{Daemon: proctest.Daemon{Admin: s.Address()}, Listen: s.Address()}
+	a.Process = s.Command("go", program, a.Listen, s.Address(), a.Admin)
+	a.Cmd.Env = append(a.Cmd.Env, "BERTH_SERVER="+strings.Join(s.Servers, ","),
+		"BERTH_TLS_CERT="+s.TLS.Cert, "BERTH_TLS_KEY="+s.TLS.Key, "BERTH_TLS_CA="+s.TLS.CA)
+	return a
 }
 
 func startBank(t *testing.T, class, program string) *bank {
@@ -75,12 +84,7 @@ func startBank(t *testing.T, class, program string) *bank {
 		flags := []string{"--route=account=/accounts/{key}", "--leave-rate=1000", "--idle-timeout=2s", "--peer-listen=" + b.Address()}
 		b.agents = append(b.agents, b.NewAgent(name, accountServices[name], slices.Concat(flags, b.tls)...))
 	}
-
-	inGo := &proctest.Agent{Daemon: proctest.Daemon{Admin: b.Address()}, Listen: b.Address()}
-	inGo.Process = b.Command("go", program, inGo.Listen, b.Address(), inGo.Admin)
-	inGo.Cmd.Env = append(inGo.Cmd.Env, "BERTH_SERVER="+strings.Join(b.Servers, ","),
-		"BERTH_TLS_CERT="+b.TLS.Cert, "BERTH_TLS_KEY="+b.TLS.Key, "BERTH_TLS_CA="+b.TLS.CA)
-	b.agents = append(b.agents, inGo)
+	b.agents = append(b.agents, b.newInstanceInGo(program))
 
 	for _, a := range b.agents {
 		a.Cmd.Env = append(a.Cmd.Env, "DATABASE_URL=postgres://test@"+b.proxy.address.String()+"/postgres?sslmode=disable")

@@ -84,7 +84,7 @@ var nodeMutants = []mutant{
 	{"same-as-json", pg, "value.js", `typeof value.toJSON === "function"`, "false"},
 	{"same-as-json", pg, "value.js", "field === 0 ? 0 : field", "field"},
 	{"same-as-json", pg, "value.js", `name === "__proto__"`, "false"},
-	{"same-as-json", pg, "value.js", "depth === CYCLE_DEPTH", "false"},
+	{"same-as-json", pg, "value.js", `(error).name === "TypeError"`, "(error) === null"},
 	{"same-as-json", pg, "value.js", "Object.setPrototypeOf(object, Object.prototype)", "object"},
 	{"same-as-json", pg, "alarm.js", "copyOf(value)", "value"},
 	{"close", pg, "keys.js", "this.#queues.size > 0", "false"},

@@ -82,6 +82,35 @@ helpers = multiprocessing.get_context("fork").Pool(1)
 	}
 }
 
+// gunicorn's gevent worker patches threads and sockets after the fork, unless the application has done that
+// earlier. In both cases, it serves requests, and gets a deadline that precedes its first request.
+func TestLink_PreloadedGevent(t *testing.T) {
+	t.Parallel()
+	for name, prelude := range map[string]string{"worker": "", "application": "from gevent import monkey; monkey.patch_all()\n"} {
+		t.Run("patched by the "+name, func(t *testing.T) {
+			t.Parallel()
+			s := newShop(t, "flask", 1)
+			s.Must(os.WriteFile(s.Path("main.py"), []byte(prelude+`import os, expiry_flask
+from expiry_flask import app
+has_restarted = os.path.exists("restarted")
+def release_stock(_):
+    assert has_restarted
+expiry_flask.release_stock = release_stock
+`), 0o644))
+			s.startInstances(1, func(port string) []string {
+				return []string{python, "-m", "gunicorn", "--preload", "-k", "gevent", "--bind", "127.0.0.1:" + port, "main:app"}
+			}, "--shutdown-delay=0")
+			s.send("POST", "/carts/1", "tea")
+			s.Must(os.WriteFile(s.Path("restarted"), nil, 0o644))
+			s.rollOut(0)
+			s.awaitExpiry()
+			if got := s.agents[0].Log(); strings.Contains(got, "berth-state link") {
+				t.Errorf("the link's thread has failed:\n%s", got)
+			}
+		})
+	}
+}
+
 // A script that opens a State beside the service exits by itself, and needs no close.
 func TestLink_ScriptExits(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,7 +10,7 @@ import (
 )
 
 // keyTraps check the second argument of a change, and its limits.
-var keyTraps = []trap{
+var keyTraps = append([]trap{
 	{"key-refused-change", all, withJobs(throwingChange)},
 	{"key-invalid-schedule", all, withJobs(invalidSchedule)},
 	{"key-invalid-send", all, withJobs(invalidSend)},
@@ -22,7 +23,10 @@ var keyTraps = []trap{
 	{"key-without-options", all, withLink("", keyWithoutOptions)},
 	{"key-args-size", all, withJobs(argsSize)},
 	{"key-header-size", all, withJobs(headerSize)},
-}
+	{"key-full-header-finishes", all, withJobs(fullHeaderFinishes)},
+	{"key-cancel-by-name", all, withJobs(cancelByName)},
+	{"key-retry-keeps-token", all, withJobs(retryKeepsToken)},
+}, argumentTraps...)
 
 const (
 	isMisuse   = "TypeError: "
@@ -143,4 +147,58 @@ func headerSize(d *timed) {
 	d.amend(jobs.Amendment{Token: token, Tries: 1, Error: strings.Repeat("x", 2*jobs.ArgsBytesMax)}).wantSuccess()
 	d.wantRefused(isTooLarge, sendScript("wallet", "1"))
 	d.add("a").wantSuccess()
+}
+
+// A full key still takes the work that can empty it, up to a higher bound.
+func fullHeaderFinishes(d *timed) {
+	const perMiB = jobs.EntriesBytesMax / jobs.ArgsBytesMax
+	large := step{"sendLarge", jobs.ArgsBytesMax - quotes}
+	token := d.schedule(options{"id": "a"})
+	d.schedule(options{"id": "b"})
+	d.change(slices.Repeat([]step{large}, perMiB-1)...).wantSuccess()
+
+	d.deliver(message("1-a", 1, large)).wantApplied(1)
+	a := d.begin(token)
+	a.update(large).wantSuccess()
+	a.end(large).wantSuccess()
+	d.change(scheduleID("b")).wantSuccess() // a replacement needs no room
+	d.wantRefused(isTooLarge, scheduleID("c"))
+	d.deliver(message("1-b", 1, slices.Repeat([]step{large}, 2*perMiB)...)).wantStopAt(0, "3 MiB", true)
+}
+
+func cancelByName(d *timed) {
+	d.change(step{"scheduleBare", "work"}, step{"scheduleBare", "work"}, step{"scheduleBare", "do"}, sendScript("wallet", "1")).wantSuccess()
+	kept := tokensOf(d.header().Entries)
+	kept = append(kept, d.schedule(options{"id": "a"}))
+
+	// An ID comes first, and replaces no job by its name.
+	d.change(scheduleID("work"), cancelJob("work")).wantSuccess()
+	d.wantRow(kept)
+	d.change(cancelJob("work"), cancelJob("do"), cancelJob("do")).wantSuccess()
+	d.wantRow(kept[3:]) // the message "do", and the job with an ID
+	d.wantRefused(isMisuse+".*its id", cancelJob("work"))
+}
+
+// The failed attempt may have had its side effect, so the retry needs the same idempotency key.
+func retryKeepsToken(d *timed) {
+	failOnce := func(args int) (idempotencyKey string) {
+		token := d.schedule(options{"id": "a", "args": args})
+		a := d.begin(token)
+		a.throw(throwError).wantFailure(soldOut, true)
+		d.amend(jobs.Amendment{Token: token, Tries: 1, Error: "sold out"}).wantSuccess()
+		var job struct{ Token string }
+		if err := json.Unmarshal(a.job, &job); err != nil {
+			d.t.Fatal(err)
+		}
+		return job.Token
+	}
+	first := failOnce(700)
+	d.wantEqual("the token of a retry", failOnce(700), first)
+	d.schedule(options{"id": "a", "args": 700}) // as if an operator had clicked twice
+	d.wantEqual("the token of a further retry", failOnce(700), first)
+	other := failOnce(800)
+	d.change(cancelJob("a")).wantSuccess()
+	if afterCancel := failOnce(800); other == first || afterCancel == other {
+		d.t.Errorf("got the tokens %s, %s for other arguments and %s after cancel, want three", first, other, afterCancel)
+	}
 }

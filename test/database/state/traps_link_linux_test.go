@@ -13,6 +13,7 @@ var linkTraps = []trap{
 	{"link-epoch-ends-during-write", all, withLink("", epochEndsDuringWrite)},
 	{"link-epoch-ended-earlier", all, withLink("", epochEndedEarlier)},
 	{"link-lost", all, withLink("", lostLink)},
+	{"link-invalid-frame", all, withLink("", invalidFrame)},
 	{"link-lent-right", all, withDeadline(lentRight)},
 	{"link-fork", threads, withLink("", linkAfterFork)},
 	{"link-old-agent", pg | psycopg2 | asyncpg, oldAgent},
@@ -103,6 +104,15 @@ func lostLink(d *timed) {
 		return len(d.agent.callsOf("serve")) == 2
 	})
 	d.get().wantItems("b")
+}
+
+// If the link stayed open without a reader, each later call on it would hang.
+func invalidFrame(d *timed) {
+	own := d.inOwnProcess("BERTH_LINK_URL=" + linkURL()).newTimed()
+	own.open("", nil).wantSuccess()
+	_, _ = own.link().conn.Write([]byte("{\n"))
+	receive(d.t, "the end of the link", own.link().closed)
+	own.add("a").wantItems("a")
 }
 
 // A deadline must not keep the process with the requests from serving.

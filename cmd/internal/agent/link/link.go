@@ -3,7 +3,6 @@ package link
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -15,8 +14,9 @@ import (
 )
 
 const (
-	// lineBytesMax limits the size of a frame. The largest frames are deliveries of messages.
-	lineBytesMax = jobs.DeliveryBytesMax
+	// lineBytesMax limits the size of a frame. The largest is the report of a header with
+	// jobs.FinishingBytesMax of tiny messages, about 40,000, each with the longest error that the runner stores.
+	lineBytesMax = 64 << 20
 	// incomingMax limits how many calls of one State the agent handles concurrently.
 	incomingMax = 1 << 16
 )
@@ -143,12 +143,14 @@ func (l *Link) send(ctx context.Context, f Frame) bool {
 func (l *Link) write(conn net.Conn) {
 	defer l.close()
 	buffer := bufio.NewWriter(conn)
-	encoder := json.NewEncoder(buffer)
-	encoder.SetEscapeHTML(false) // escapes could make a delivery longer than lineBytesMax
 	for {
 		select {
 		case f := <-l.out:
-			_ = encoder.Encode(f) // Flush repeats the error
+			line, err := jobs.MarshalEnvelope(f)
+			if err != nil {
+				return // if the link stayed open, the frame's call would never end
+			}
+			_, _ = buffer.Write(append(line, '\n')) // Flush repeats the error
 		case <-l.ctx.Done():
 			return
 		}
@@ -165,7 +167,7 @@ func (l *Link) read(lines *bufio.Scanner, handle Handler) error {
 	calls.SetLimit(incomingMax)
 	for lines.Scan() {
 		var f Frame
-		if err := json.Unmarshal(lines.Bytes(), &f); err != nil {
+		if err := jobs.UnmarshalEnvelope(lines.Bytes(), &f); err != nil {
 			return err
 		}
 		switch f.Op {

@@ -6,6 +6,8 @@ import (
 	"crypto/rand"
 	"crypto/subtle"
 	"encoding/json"
+	"io"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -20,6 +22,8 @@ import (
 const (
 	// connectionsMax limits the links of a service, and helloTimeout the wait for a link's first line.
 	connectionsMax, helloTimeout = 4096, 10 * time.Second
+	// helloBytesMax limits a link's first line.
+	helloBytesMax = 4 << 20
 	// acceptBackoff is the delay after Accept has failed, for example because no file descriptor is free.
 	acceptBackoff = 100 * time.Millisecond
 	// endTimeout is how long the release of a key waits until the States have dropped their copies.
@@ -99,13 +103,16 @@ func (s *Server) serveConn(conn net.Conn, order int) {
 	disconnect := func() { _ = conn.Close() }
 	defer disconnect()
 	defer context.AfterFunc(s.ctx, disconnect)()
-	lines := bufio.NewScanner(conn)
+	// Any user of the machine can connect, so a connection gets little memory until it has shown the secret.
+	input := &io.LimitedReader{R: conn, N: helloBytesMax}
+	lines := bufio.NewScanner(input)
 	lines.Buffer(nil, lineBytesMax)
 
 	hello, ok := s.readHello(conn, lines)
 	if !ok {
 		return
 	}
+	input.N = math.MaxInt64
 	l := newLink(s.ctx, hello, order)
 	s.add(l)
 	defer s.remove(l)

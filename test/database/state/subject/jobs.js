@@ -11,6 +11,9 @@ import * as deadlines from "./deadlines.js";
 /** @import { Variant } from "./subject.js" */
 /** @typedef {[string, ...any[]][]} Script */
 
+/** @type {(levels: number) => unknown} */
+const nested = (levels) => Array.from({ length: levels }).reduce((inner) => [inner], 0);
+
 /** @type {Record<string, (context: { cart: any, key: any, notes: any }, ...args: any[]) => void>} times are in Unix seconds */
 const steps = {
   add: ({ cart }, item) => cart.items.push(item),
@@ -29,6 +32,10 @@ const steps = {
   send: ({ key }, kind, receiver, name, args) => key.send(kind, receiver, name, args),
   sendSet: ({ key }) => key.send("wallet", "1", "do", new Set()),
   sendLarge: ({ key }, length) => key.send("wallet", "1", "do", "x".repeat(length)),
+  addNested: ({ cart }, levels) => cart.items.push(nested(levels)),
+  scheduleNested: ({ key }, levels) => key.schedule("work", { args: nested(levels) }),
+  sendNested: ({ key }, levels) => key.send("wallet", "1", "do", nested(levels)),
+  removeField: ({ cart }, name) => delete cart[name],
   delete: ({ key }) => key.delete(),
   keepKey: ({ key, notes }) => { notes.key = key; },
   throw() { throw new Error("sold out"); },

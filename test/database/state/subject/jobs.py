@@ -33,6 +33,13 @@ def schedule_and_modify(context: Context) -> None:
     args.append("lost")
 
 
+def nested(levels: int) -> object:
+    value: object = 0
+    for _ in range(levels):
+        value = [value]
+    return value
+
+
 def throw(error: Exception) -> None:
     raise error
 
@@ -60,6 +67,10 @@ STEPS: dict[str, Callable[..., object]] = {
     "send": lambda c, kind, receiver, name, args: c.key.send(kind, receiver, name, args),
     "sendSet": lambda c: c.key.send("wallet", "1", "do", {1}),
     "sendLarge": lambda c, length: c.key.send("wallet", "1", "do", "x" * length),
+    "addNested": lambda c, levels: c.cart["items"].append(nested(levels)),
+    "scheduleNested": lambda c, levels: c.key.schedule("work", args=nested(levels)),
+    "sendNested": lambda c, levels: c.key.send("wallet", "1", "do", nested(levels)),
+    "removeField": lambda c, name: c.cart.pop(name),
     "delete": lambda c: c.key.delete(),
     "keepKey": lambda c: c.notes.update(key=c.key),
     "throw": lambda _: throw(Exception("sold out")),

@@ -52,7 +52,7 @@ function randomValue(depth) {
     () => fill(Object.create(null), names()),
     () => fill({}, [...names(), ...Array.from({ length: 28 + below(8) }, (_, i) => `seat${i}`)]), // around the size of a map
     () => define({ a: inner() }, Symbol("hidden"), 1),
-    () => Array.from({ length: 70 }).reduce((deep) => [deep], inner()), // deeper than the check for cycles
+    () => Array.from({ length: 10 }).reduce((deep) => [deep], inner()), // several of these must stay within the limit on nesting
     () => [shared, shared],
     () => runInNewContext("[{ other: ['realm'] }]"), // as under Jest
   ])();

@@ -1,4 +1,4 @@
-package sqlstate
+package roundtrip
 
 import (
 	"encoding/json"
@@ -68,7 +68,7 @@ func TestDroppedFields(t *testing.T) {
 		if err := json.Unmarshal([]byte(stored), &v); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(droppedFields(stored, &v), " "); got != want {
+		if got := strings.Join(UnknownFields(stored, &v), " "); got != want {
 			t.Errorf("%s: got %q, want %q", stored, got, want)
 		}
 	}

@@ -1,6 +1,7 @@
-package sqlstate
+package roundtrip
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,14 +10,12 @@ import (
 	"sync"
 
 	"google.golang.org/protobuf/proto"
-
-	"github.com/berth/berth/lookupclient/internal/roundtrip"
 )
 
 // This file rejects types and values of which JSON would store less than they seem to hold.
 
-// checkType rejects a struct that would seem to work, and lose everything when its identity moves.
-func checkType[T any]() error {
+// CheckType rejects a struct that would seem to work, and lose everything when its identity moves.
+func CheckType[T any]() error {
 	t := reflect.TypeFor[T]()
 	if err := checkEmbedding(t, map[reflect.Type]bool{}); err != nil {
 		return err
@@ -37,11 +36,11 @@ func hasNoExportedField(t reflect.Type) bool {
 }
 
 func noExportedFieldError(t reflect.Type) error {
-	return fmt.Errorf("%w: type %v has no exported field, so JSON would store nothing", ErrValue, t)
+	return fmt.Errorf("type %v has no exported field, so JSON would store nothing", t)
 }
 
 // hasMarshaler reports whether an addressable value of type t encodes itself.
-func hasMarshaler(t reflect.Type) bool { return roundtrip.Marshals(reflect.PointerTo(t)) }
+func hasMarshaler(t reflect.Type) bool { return Marshals(reflect.PointerTo(t)) }
 
 // isIgnored reports whether JSON skips a field.
 func isIgnored(f reflect.StructField) bool {
@@ -67,7 +66,7 @@ func checkEmbedding(t reflect.Type, seen map[reflect.Type]bool) (err error) {
 		if !hasMarshaler(t) {
 			err = errors.Join(err, checkEmbedding(f.Type, seen))
 		} else if f.Anonymous && len(stored) > 1 && hasMarshaler(f.Type) && zeroJSON(t) == zeroJSON(f.Type) {
-			return fmt.Errorf("%w: JSON would store only the embedded %v of type %v; give that field a name", ErrValue, f.Type, t)
+			return fmt.Errorf("JSON would store only the embedded %v of type %v; give that field a name", f.Type, t)
 		}
 	}
 	return err
@@ -78,39 +77,55 @@ func zeroJSON(t reflect.Type) string {
 	return string(b)
 }
 
-// checkNested rejects a value that has data in a nested struct without exported fields. It checks
-// values, because an interface can hold such a struct too, and because a type is harmless for as long
-// as that struct stays zero. JSON must have encoded v, which proves that it has no cycle.
-func checkNested(v reflect.Value) error {
+// CheckStructs rejects a value that has data in a nested struct without exported fields. text is its JSON. It
+// checks values, because an interface can hold such a struct too, and because a type is harmless for as long
+// as that struct stays zero.
+func CheckStructs(v any, text []byte) error {
+	if !bytes.Contains(text, []byte("{}")) { // which is how JSON encodes such a struct
+		return nil
+	}
+	return walkStructs(reflect.ValueOf(v), func(v reflect.Value, encodesItself bool) error {
+		if !encodesItself && hasNoExportedField(v.Type()) && !v.IsZero() && !holdsNoData(v.Type()) {
+			return fmt.Errorf(`%w; export its fields, or tag the field that holds it with json:"-"`, noExportedFieldError(v.Type()))
+		}
+		return nil
+	})
+}
+
+// structCheck gets a struct, and whether JSON has called its marshaler instead of encoding its fields.
+type structCheck func(v reflect.Value, encodesItself bool) error
+
+// walkStructs calls check for each struct that JSON encodes as a part of v. JSON must have encoded v, which
+// proves that it has no cycle.
+func walkStructs(v reflect.Value, check structCheck) error {
 	if !v.IsValid() || isScalar(v.Type()) {
 		return nil
 	}
-	if roundtrip.Marshals(v.Type()) || (v.CanAddr() && hasMarshaler(v.Type())) {
-		return nil
+	if v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
+		return walkStructs(v.Elem(), check)
 	}
+	encodesItself := Marshals(v.Type()) || (v.CanAddr() && hasMarshaler(v.Type()))
 	switch v.Kind() {
-	case reflect.Pointer, reflect.Interface:
-		return checkNested(v.Elem())
 	case reflect.Slice, reflect.Array, reflect.Map:
-		if isScalar(v.Type().Elem()) {
+		if encodesItself || isScalar(v.Type().Elem()) {
 			return nil
 		}
 		for _, element := range v.Seq2() {
-			if err := checkNested(element); err != nil {
+			if err := walkStructs(element, check); err != nil {
 				return err
 			}
 		}
 	case reflect.Struct:
-		if hasNoExportedField(v.Type()) && !v.IsZero() && !holdsNoData(v.Type()) {
-			return fmt.Errorf(`%w; export its fields, or tag the field that holds it with json:"-"`, noExportedFieldError(v.Type()))
+		if err := check(v, encodesItself); err != nil || encodesItself {
+			return err
 		}
-		return checkFields(v)
+		return walkFields(v, check)
 	}
 	return nil
 }
 
-// checkFields calls checkNested for the fields that JSON stores, including promoted ones.
-func checkFields(v reflect.Value) error {
+// walkFields calls walkStructs for the fields that JSON stores, including promoted ones.
+func walkFields(v reflect.Value, check structCheck) error {
 	for _, f := range reflect.VisibleFields(v.Type()) {
 		if f.Anonymous && f.Tag.Get("json") == "" && isStruct(f.Type) {
 			continue // its fields follow, and its unexported ones count as those of v
@@ -122,7 +137,7 @@ func checkFields(v reflect.Value) error {
 		if err != nil {
 			continue // an embedded pointer is nil
 		}
-		if err := checkNested(field); err != nil {
+		if err := walkStructs(field, check); err != nil {
 			return err
 		}
 	}
@@ -155,6 +170,9 @@ func isPathIgnored(t reflect.Type, index []int) bool {
 
 // holdsNoData reports whether a struct without exported fields is a lock or an empty protobuf message.
 func holdsNoData(t reflect.Type) bool {
-	locks := []reflect.Type{reflect.TypeFor[sync.Mutex](), reflect.TypeFor[sync.RWMutex](), reflect.TypeFor[sync.Once]()}
-	return slices.Contains(locks, t) || reflect.PointerTo(t).Implements(reflect.TypeFor[proto.Message]())
+	return isLock(t) || reflect.PointerTo(t).Implements(reflect.TypeFor[proto.Message]())
+}
+
+func isLock(t reflect.Type) bool {
+	return slices.Contains([]reflect.Type{reflect.TypeFor[sync.Mutex](), reflect.TypeFor[sync.RWMutex](), reflect.TypeFor[sync.Once]()}, t)
 }

@@ -1,16 +1,14 @@
-package sqlstate
+package roundtrip
 
 import (
 	"encoding/json"
-	"fmt"
+	"errors"
 	"math"
 	"strconv"
 	"strings"
-
-	"github.com/berth/berth/lookupclient/internal/roundtrip"
 )
 
-// This file rejects a value in which a load would round an integer.
+// This file rejects a value or arguments in which decoding would round an integer.
 //
 // If the target of a number is an interface, as in a map[string]any, encoding/json decodes the number as a
 // float64. An integer above 2^53 may then change. To notice that, the decoded value is encoded again, and the
@@ -20,17 +18,18 @@ import (
 // hold.
 const longIntegerDigits = 16
 
-// checkUnrounded returns ErrValue if decoding has rounded an integer. decoded is the result of decoding text.
-func checkUnrounded[T any](text string, decoded T) error {
-	if roundtrip.IsPlainData[T]() || !hasLongDigits(text) {
+// CheckUnrounded returns an error if decoding has rounded an integer. decoded points to the result of decoding
+// text.
+func CheckUnrounded(text string, decoded any) error {
+	if !hasLongDigits(text) {
 		return nil
 	}
-	b, err := json.Marshal(&decoded)
+	b, err := json.Marshal(decoded)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrValue, err)
+		return err
 	}
 	if again := string(b); again != text && hasRounded(longIntegers(text), longIntegers(again)) {
-		return fmt.Errorf("%w: JSON would round a large integer in an interface; use a field of type int64, or a string", ErrValue)
+		return errors.New("JSON would round a large integer in an interface or a float; use a field of type int64, or a string")
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package sqlstate
+package roundtrip
 
 import (
 	"cmp"
@@ -8,35 +8,38 @@ import (
 	"slices"
 	"strings"
 	"sync"
-
-	"github.com/berth/berth/lookupclient/internal/roundtrip"
 )
 
-// droppedMax is how many names droppedFields returns.
-const droppedMax = 20
+// unknownMax is how many names UnknownFields returns.
+const unknownMax = 20
 
-// droppedFields returns the sorted names of the fields, at any depth, that have data in the JSON
+// UnknownFields returns the sorted names of the fields, at any depth, that have data in the JSON
 // stored, and that a write of the decoded value would erase. It compares two encodings, so that it also
 // covers types that decode themselves. Those may remove data on purpose, such as an expired entry of a map.
 // So data counts only if the type has no place for it. The places of a type that encodes itself are
 // unknown: it may have written a name that is none of its fields, such as a computed one.
-func droppedFields(stored string, decoded any) []string {
+func UnknownFields(stored string, decoded any) []string {
 	rewritten, err := json.Marshal(decoded)
 	if err != nil || string(rewritten) == stored {
 		return nil
 	}
+	return unknownFieldsIn([]byte(stored), rewritten, reflect.TypeOf(decoded))
+}
+
+// unknownFieldsIn implements UnknownFields. rewritten is the JSON of the t that was decoded from stored.
+func unknownFieldsIn(stored, rewritten []byte, t reflect.Type) []string {
 	var before, after any
-	if json.Unmarshal([]byte(stored), &before) != nil || json.Unmarshal(rewritten, &after) != nil {
+	if json.Unmarshal(stored, &before) != nil || json.Unmarshal(rewritten, &after) != nil {
 		return nil
 	}
 	dropped := map[string]bool{}
-	collectDropped(before, after, reflect.TypeOf(decoded), dropped)
+	collectUnknown(before, after, t, dropped)
 	names := slices.Sorted(maps.Keys(dropped))
-	return names[:min(len(names), droppedMax)]
+	return names[:min(len(names), unknownMax)]
 }
 
-// collectDropped compares two JSON values of type t, which is nil if it is unknown.
-func collectDropped(before, after any, t reflect.Type, dropped map[string]bool) {
+// collectUnknown compares two JSON values of type t, which is nil if it is unknown.
+func collectUnknown(before, after any, t reflect.Type, dropped map[string]bool) {
 	for t != nil && t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
@@ -47,7 +50,7 @@ func collectDropped(before, after any, t reflect.Type, dropped map[string]bool) 
 	case []any:
 		after, _ := after.([]any)
 		for i := range min(len(before), len(after)) {
-			collectDropped(before[i], after[i], elementType(t), dropped)
+			collectUnknown(before[i], after[i], elementType(t), dropped)
 		}
 	case map[string]any:
 		after, _ := after.(map[string]any)
@@ -62,8 +65,8 @@ func collectDropped(before, after any, t reflect.Type, dropped map[string]bool) 
 			}
 			place := placeFor(name, t)
 			if isKept {
-				collectDropped(value, kept, place, dropped)
-			} else if place == nil && !isEmpty(value) && !roundtrip.MarshalsJSON(reflect.PointerTo(t)) {
+				collectUnknown(value, kept, place, dropped)
+			} else if place == nil && !isEmptyJSON(value) && !MarshalsJSON(reflect.PointerTo(t)) {
 				dropped[name] = true
 			}
 		}
@@ -101,6 +104,7 @@ func storedFieldsOf(t reflect.Type) map[string]reflect.Type {
 	for i := 0; i < len(structs); i++ {
 		for f := range structs[i].Fields() {
 			name, isPromoted := nameOf(f)
+			name = strings.ToLower(name)
 			switch {
 			case isIgnored(f):
 			case isPromoted && !slices.Contains(structs, indirect(f.Type)):
@@ -114,19 +118,23 @@ func storedFieldsOf(t reflect.Type) map[string]reflect.Type {
 	return fields
 }
 
-// nameOf returns a field's name in JSON, in lowercase. If isPromoted, JSON has the field's own fields instead.
+// nameOf returns a field's name in JSON. If isPromoted, JSON has the field's own fields instead.
 func nameOf(f reflect.StructField) (name string, isPromoted bool) {
-	tagged, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-	isEmbedded := tagged == "" && (f.Anonymous || options == "embed")
-	return strings.ToLower(cmp.Or(tagged, f.Name)), isEmbedded && isStruct(f.Type)
+	isEmbedded := taggedName(f) == "" && (f.Anonymous || f.Tag.Get("json") == ",embed")
+	return cmp.Or(taggedName(f), f.Name), isEmbedded && isStruct(f.Type)
+}
+
+func taggedName(f reflect.StructField) string {
+	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+	return name
 }
 
 // zeroTime is the JSON of a time.Time that has not been set.
 const zeroTime = "0001-01-01T00:00:00Z"
 
-// isEmpty reports whether a JSON value is null, false, 0, "", [], {} or the zero time. {"ann":0} is not
+// isEmptyJSON reports whether a JSON value is null, false, 0, "", [], {} or the zero time. {"ann":0} is not
 // empty: it could be a struct that has not been set, but also a map.
-func isEmpty(value any) bool {
+func isEmptyJSON(value any) bool {
 	v := reflect.ValueOf(value)
 	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
 		return v.Len() == 0
