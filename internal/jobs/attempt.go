@@ -13,7 +13,7 @@ var ErrCrashed = errors.New("the job's process has ended")
 
 var (
 	errUnknownName = errors.New("this release has no job with that name: deploy one that has it, or cancel the job")
-	errKilled      = errors.New("its process has crashed again during this job: the job may be the cause, as by using too much memory")
+	errKilled      = errors.New("its process has crashed again during this job, or has lost the key: the job may be the cause, as by using too much memory")
 )
 
 // attempt is one run of a lane. Only its goroutine uses it.
