@@ -41,7 +41,7 @@ type Entry struct {
 	FailedAt int64 `json:"failedAt,omitempty"`
 	// Suspects is set while a recorded start of a job has no outcome. It is the number of jobs, including this
 	// one, among which the cause of a crash would be sought. See suspects.go.
-	Suspects int `json:"starts,omitempty"`
+	Suspects int `json:"suspects,omitempty"`
 
 	To    string `json:"to,omitempty"`    // the receiver, as kind/key
 	Stamp int64  `json:"stamp,omitempty"` // the receiver refuses the message unless this exceeds its floor
@@ -79,7 +79,7 @@ type Amendment struct {
 
 	// The libraries of 0.14.0 ignore these fields.
 	FailedAt int64 `json:"failedAt,omitempty"`
-	Suspects *int  `json:"starts,omitempty"` // a pointer to zero removes the entry's field
+	Suspects *int  `json:"suspects,omitempty"` // a pointer to zero removes the entry's field
 }
 
 // recoveryDelay is the least time between now and a key's alarm. An owner starts due entries by itself, so

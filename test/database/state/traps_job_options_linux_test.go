@@ -20,6 +20,7 @@ var jobOptionTraps = []trap{
 	{"jobs-step-failed-alarm", all, withLink("jobs-and-step", stepWithoutAlarm)},
 	{"jobs-list", all, withJobs(listsJobs)},
 	{"jobs-sweep", all, withJobs(sweepsJobs)},
+	{"jobs-failures", all, withJobs(recordsFailures)},
 	{"jobs-visit", all, withJobs(visitsJobs)},
 	{"jobs-in-memory", pg | psycopg2 | asyncpg, jobsInMemory},
 }
@@ -122,6 +123,23 @@ func sweepsJobs(d *timed) {
 	d.do("sweep").wantValue(2)
 	if got := d.agent.callsOf("sweep"); len(got) != 1 || !slices.Equal(got[0].Keys, []string{"job", "message"}) {
 		d.t.Fatalf("got the calls %+v, want one with the keys job and message", got)
+	}
+}
+
+// The runner finds a job that kills its process, and an entry that is stuck, by these fields of the row and the report.
+func recordsFailures(d *timed) {
+	d.change(scheduleID("a"), sendScript("wallet", "1")).wantSuccess()
+	entries := d.header().Entries
+	t, want := tokensOf(entries), new(jobs.Header).With(entries[0]).With(entries[1])
+	for _, amendments := range [][]jobs.Amendment{
+		{{Token: t[0], Suspects: new(7), FailedAt: past * 1000}, {Token: t[1], FailedAt: past * 1000}},
+		{{Token: t[0], Tries: 1}},
+		{{Token: t[0], Suspects: new(0)}, {Token: t[1], Sent: true}},
+	} {
+		d.amend(amendments...).wantSuccess()
+		want = want.Amended(amendments)
+		d.wantEqual("the entries", d.header().Entries, want.Entries())
+		d.wantKnown()
 	}
 }
 
