@@ -57,8 +57,8 @@ class Key:
         """
         self._job_names_for("cancel", "jobs")
         check_id(id)
-        if token := self._change.header.tokens_by_id.get(id):
-            self._change.draft().remove(token)
+        if id in self._change.header.tokens_by_id:
+            self._change.draft().remove(self._change.header.tokens_by_id[id])
             return
         named = self._change.header.jobs_named(id)
         tokens = [job["t"] for job in named if not job.get("id")]
@@ -189,6 +189,6 @@ def _required_parameters(function: object) -> tuple[str, ...]:
 
 def _is_retry(job: Entry, replaced: Entry) -> bool:
     """Reports whether a new job retries the job that it replaces."""
-    has_failed = replaced.get("tries") or replaced.get("error") or RETRY_SEPARATOR in replaced["t"]
+    has_failed = any(replaced.get(field) for field in ("tries", "error", "suspects"))
     is_same = job["name"] == replaced["name"] and job.get("args") == replaced.get("args")
-    return bool(has_failed) and is_same
+    return (has_failed or RETRY_SEPARATOR in replaced["t"]) and is_same

@@ -66,7 +66,7 @@ relays = State[Any](
 
 @app.post("/relays/<name>")
 def send(name: str) -> str:
-    order = request.get_json(force=True)
+    order: Any = request.get_json(force=True)
 
     def change(relay: Any, key: Key) -> None:
         relay["to"] = order["to"]
