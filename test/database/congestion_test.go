@@ -25,7 +25,7 @@ func (c softDeadline) Deadline() (time.Time, bool) { return c.at, true }
 func TestStore_LateStatementsRequeueInAPgxPool(t *testing.T) {
 	t.Parallel()
 	pool, acquires := newPoolOfOne(t)
-	s, err := sqlstate.OpenPgx[int](t.Context(), pool)
+	s, err := sqlstate.OpenPgxWith[int](t.Context(), pool, ownStatements)
 	check(t, err)
 	held, err := pool.Acquire(t.Context())
 	check(t, err)

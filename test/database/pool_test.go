@@ -21,12 +21,15 @@ import (
 // busyKeys is twice the number of connections of a default pool.
 const busyKeys = 32
 
+// ownStatements lets a test fill the pool. Shared statements would need only a few of its connections.
+var ownStatements = sqlstate.Options{NoGroupCommit: true}
+
 // openBusy opens three States in db, and returns a function that writes all keys concurrently.
 func openBusy(t testing.TB, db *sql.DB) (writeAll func()) {
 	states := make([]*state, 3)
 	for i := range states {
 		var err error
-		states[i], err = sqlstate.Open[[]string](t.Context(), db)
+		states[i], err = sqlstate.OpenWith[[]string](t.Context(), db, ownStatements)
 		check(t, err)
 	}
 	for key := range busyKeys {
@@ -156,7 +159,7 @@ func newPoolOfOne(t *testing.T) (*pgxpool.Pool, *acquireCounter) {
 func TestStore_QueuesInAFullPgxPool(t *testing.T) {
 	t.Parallel()
 	pool, acquires := newPoolOfOne(t)
-	s, err := sqlstate.OpenPgx[int](t.Context(), pool)
+	s, err := sqlstate.OpenPgxWith[int](t.Context(), pool, ownStatements)
 	check(t, err)
 	var claims sync.WaitGroup
 	defer claims.Wait()
