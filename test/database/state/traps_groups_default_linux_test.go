@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -49,6 +50,15 @@ func (s *session) wantOwnCommits() {
 	s.wantCount("commits", len(crowd), countCommits)
 }
 
+// sharedStatement matches the text of each shared statement. asyncpg sends that once for each connection.
+const sharedStatement = "jsonb_array_elements"
+
+// watchFor returns a function that reports whether the library has sent a matching packet since this call.
+func (s *session) watchFor(pattern string) (wasSent func() bool) {
+	s.hold(pattern).deliver()
+	return func() bool { return s.proxy.next.Load() == nil }
+}
+
 func sharesByDefault(s *session) {
 	s.addToAll("a", crowd...).wantErrors()
 	s.addToAll("b", crowd...).wantErrors()
@@ -64,25 +74,24 @@ func tenantsByDefault(variant string) func(*session) {
 	return func(s *session) {
 		s.exec("ALTER TABLE {table} ADD CHECK (version = 0 OR identity = current_setting('app.tenant')) NOT VALID")
 		s = s.another(variant)
-		shared := s.hold("jsonb_array_elements")
-		close(shared.released)
+		wasShared := s.watchFor(sharedStatement)
 		s.wantOwnCommits()
-		if s.proxy.next.Load() == nil {
+		if wasShared() {
 			s.t.Errorf("got a shared statement, want none")
 		}
 	}
 }
 
-// The database gets no shared statement at all. A sequence shows that, because no rollback resets it.
+// The database does not even have to reject a shared statement.
 func auditTrigger(s *session) {
-	s.exec(`CREATE SEQUENCE {table}_calls;
-		CREATE FUNCTION {table}_count() RETURNS trigger LANGUAGE plpgsql AS
-			$$ BEGIN IF current_query() LIKE 'WITH%' THEN PERFORM nextval('{table}_calls'); END IF; RETURN NULL; END $$;
-		CREATE TRIGGER count BEFORE UPDATE ON {table} EXECUTE FUNCTION {table}_count()`)
 	s.audit()
-	s.another("").addToAll("a", crowd...).wantErrors()
+	s = s.another("")
+	wasShared := s.watchFor(sharedStatement)
+	s.addToAll("a", crowd...).wantErrors()
 	s.wantCommits(len(crowd), len(crowd))
-	s.wantCount("shared statements", 0, "SELECT is_called::int FROM {table}_calls")
+	if wasShared() {
+		s.t.Errorf("got a shared statement, want none")
+	}
 }
 
 func laterTrigger(s *session) {
@@ -92,12 +101,13 @@ func laterTrigger(s *session) {
 	s.wantCommits(0, len(crowd))
 
 	// The library notices the trigger, and then sends no more statements that the database must reject.
+	round := 0
 	s.eventually("the keys still share statements", func() bool {
-		shared := s.hold(`(?s)probe.*probe`)
-		close(shared.released)
-		s.under(2).addToAll("probe", crowd...).wantErrors()
-		s.exec("UPDATE {table} SET value = NULL, epoch = 1 WHERE identity LIKE '%/%'")
-		return s.proxy.next.Load() != nil
+		round++
+		item := fmt.Sprintf("round-%d-", round)
+		wasShared := s.watchFor("(?s)" + item + ".*" + item)
+		s.addToAll(item, crowd...).wantErrors()
+		return !wasShared()
 	})
 }
 
@@ -148,6 +158,9 @@ func lockedRowByDefault(s *session) {
 // holdGroup adds an item to the crowd, and returns while one write for all of its keys is in flight.
 func (s *session) holdGroup(item string) (*call, *heldStatement) {
 	s.t.Helper()
+	for _, key := range crowd { // so that all writes begin at the same time
+		s.of(identityOf(key)).get().wantItems()
+	}
 	s.addToAll("a", crowd...).wantErrors() // after a group, the first key waits for the others too
 	held := s.hold("(?s)" + strings.Repeat(item+".*", len(crowd)))
 	c := s.addToAll(item, crowd...)
