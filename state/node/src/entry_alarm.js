@@ -9,6 +9,9 @@
 /** @import { Owner } from "./owner.js" */
 import { NEVER } from "./alarm.js";
 
+/** The agent sets the alarm for an entry at least this far ahead, as in Go's package jobs. */
+const RECOVERY_DELAY_MS = 5000;
+
 /** An EntryAlarm tracks that alarm during one batch of calls. alarm.js does the same for a key's deadline. */
 export class EntryAlarm {
   #agent;
@@ -48,12 +51,14 @@ export class EntryAlarm {
    * Ends a batch, and returns the earliest time that the alarm is known to cover. The key's next batch starts with that
    * as setFor.
    *
+   * @param {Header} before this batch
    * @param {Header} header after this batch
    * @param {boolean} isAlarm whether the batch ends with a read for the alarm
    */
-  async finish(header, isAlarm) {
+  async finish(before, header, isAlarm) {
     // The reply to the agent will move the alarm to the earliest entry that this read has found.
     if (isAlarm) return header.earliest;
+    if (header.entries.length === 0) this.#giveUp(Math.min(this.#setFor, before.earliest));
     try {
       // A row that has just been loaded may have no alarm, for example after a restore of the cluster.
       await this.cover(header);
@@ -62,5 +67,19 @@ export class EntryAlarm {
       process.emitWarning(`cannot set the alarm for the stored jobs and messages of ${this.#owner.identity}: ${error}`, "StateWarning");
     }
     return this.#setFor;
+  }
+
+  /**
+   * Makes the alarm of a key without entries come within seconds, because the cluster has a limited number of alarms.
+   * The reply to that alarm ends it, or postpones it to a deadline or a new entry. So nothing can be lost.
+   *
+   * @param {number} at the time of the entry for which the alarm was set
+   */
+  #giveUp(at) {
+    const now = Date.now();
+    if (at === NEVER || at <= now + RECOVERY_DELAY_MS) return; // so a job that was due needs no call
+    // Do not wait, because a cancellation must work while the cluster has no leader. After a failure, the alarm stays.
+    this.#agent.setAlarm(this.#owner, now, "jobsAt").catch(() => {});
+    this.#setFor = NEVER;
   }
 }

@@ -14,7 +14,11 @@ import { idempotencyKeyOf } from "./header.js";
 import { keyOf } from "./owner.js";
 import { untilAborted } from "./turns.js";
 
-/** How long a result is kept in memory if its write has failed. After that, the job runs again. */
+/**
+ * How long a result is kept after its commit has failed. Each failure of the database renews that time. A further
+ * failure of the change itself does not, because the result may never become storable. The job must then run again, so
+ * that it can give up.
+ */
 const RESULT_KEPT_MS = 10 * 60_000;
 
 /**
@@ -34,7 +38,7 @@ class JobIsGone extends Error {}
 export class Jobs {
   #handlers;
   #parts;
-  /** @type {Map<string, { result: Result, timer: NodeJS.Timeout }>} the results whose write has failed, by token */
+  /** @type {Map<string, { result: Result, timer: NodeJS.Timeout }>} the results whose commit has failed, by token */
   #uncommitted = new Map();
 
   /**
@@ -82,11 +86,15 @@ export class Jobs {
   async #runAndCommit(attempt) {
     const row = await this.#parts.keys.call(attempt.owner, undefined, "agent");
     attempt.signal.throwIfAborted();
-    const kept = this.#takeUncommitted(attempt.token);
     const entry = row.header.find(attempt.token);
-    if (!entry) return;
-    const result = kept ? kept.result : await this.#callHandler(attempt, entry, row);
-    await this.#commit(attempt, result);
+    if (entry) {
+      const kept = this.#uncommitted.get(attempt.token);
+      const result = kept ? kept.result : await this.#callHandler(attempt, entry, row);
+      // A job that was told to stop may have returned early, so its result must not be kept for the next attempt.
+      checkRunning(attempt);
+      await this.#commit(attempt, result);
+    }
+    this.#dropUncommitted(attempt.token);
   }
 
   /**
@@ -155,11 +163,10 @@ export class Jobs {
       await store(attempt.owner, (row) => this.#finish(attempt, result, row));
     } catch (error) {
       if (error instanceof JobIsGone) return;
+      if (error instanceof StateError || !this.#uncommitted.has(attempt.token)) this.#keepUncommitted(attempt.token, result);
       // A StateError means that the write has failed. Any other error comes from the application's code, for example
       // from its option deadline.
-      if (!(error instanceof StateError)) throw error instanceof HandlerError ? error : new HandlerError(error);
-      if (!attempt.signal.aborted) this.#keepUncommitted(attempt.token, result);
-      throw error;
+      throw error instanceof StateError || error instanceof HandlerError ? error : new HandlerError(error);
     } finally {
       reports.finishing.delete(attempt.token);
     }
@@ -187,23 +194,22 @@ export class Jobs {
   }
 
   /**
-   * Keeps a result whose write has failed. The job's next attempt then only repeats the write, so an outage of the
-   * database repeats no side effect.
+   * Keeps a result whose commit has failed. The job's next attempt then only repeats the change and its write. So
+   * neither an outage of the database nor a full value repeats a side effect.
    *
    * @param {string} token
    * @param {Result} result
    */
   #keepUncommitted(token, result) {
+    this.#dropUncommitted(token);
     const timer = setTimeout(() => this.#uncommitted.delete(token), RESULT_KEPT_MS).unref();
     this.#uncommitted.set(token, { result, timer });
   }
 
   /** @param {string} token */
-  #takeUncommitted(token) {
-    const kept = this.#uncommitted.get(token);
+  #dropUncommitted(token) {
+    clearTimeout(this.#uncommitted.get(token)?.timer);
     this.#uncommitted.delete(token);
-    clearTimeout(kept?.timer);
-    return kept;
   }
 }
 

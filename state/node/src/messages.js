@@ -1,5 +1,6 @@
 // The receiver's side of messages. A sender repeats a delivery until it is acknowledged. So the receiver stores each
 // message's change together with the message's token, as a receipt, and skips a message for which it has a receipt.
+// A delivery that applies nothing writes nothing. berth's docs/internals/jobs.md explains why that is safe.
 
 /** @import { MessageHandler } from "../index.js" */
 /** @import { Row } from "./change.js" */

@@ -118,6 +118,11 @@ class Agent:
         call = {"op": "alarm", **time, **owner.fields()}
         yield from _ask(self._connect(), call, f"cannot set the alarm of {owner.identity}")
 
+    def hasten_alarm(self, owner: Owner, time: Frame) -> None:
+        """Is like set_alarm, but does not wait. After a failure, the alarm stays as it is."""
+        if self._link and self._link.is_open:
+            self._link.call({"op": "alarm", **time, **owner.fields()}, lambda _: None)
+
     def report(self, owner: Owner, report: Frame) -> None:
         """Says which jobs and messages are stored. If that is lost, the alarm has it repeated."""
         if self._link is None:

@@ -7,8 +7,8 @@ four rules:
    the write, because the agent's call to stop a canceled job can arrive too late. See _guard.
 2. The result is stored in the same write that removes the job, so it is applied only once. See
    _commit.
-3. If only that write fails, the result is kept in memory, and the next attempt does not repeat the
-   job's side effects. See KeptResults.
+3. If the result cannot be stored, for any reason, it is kept in memory, and the next attempt does
+   not repeat the job's side effects. See KeptResults.
 4. An error of the user's functions is reported as is_handler_error, even if it is a StateError. The
    agent then waits longer than in an outage, because each attempt may repeat a costly side effect.
 """
@@ -46,6 +46,8 @@ class Attempt:
             if entry := content.header.find(self._token):
                 kept = results.find(self._token)
                 result = kept.result if kept else (yield from self._call_function(entry, content))
+                if not kept:  # before the commit, during which asyncio may cancel this attempt
+                    results.keep(self._token, result)
                 yield from self._commit(result)
             results.drop(self._token)
             return {}
@@ -89,16 +91,16 @@ class Attempt:
 
         try:
             yield Access(self._owner, self._guard(finish))
-        except Exception as error:
+        except StateError as error:
             # If _guard has found the job canceled, nothing is left to commit. But the cancellation
             # may have been in the same batch, and if that write fails, the job may still be stored.
             # The error is then that of the write, so only _guard's own error counts.
             if error is self._lacks_token:
                 return
-            if isinstance(error, StateError) and not self._request.is_handler_error:
+            # Only a failure of the database renews the result's time. A change that fails may never
+            # succeed. The job must then run again, so that it can give up.
+            if not self._request.is_handler_error:
                 self._kind.kept_results.keep(self._token, result)
-            else:
-                self._kind.kept_results.drop(self._token)
             raise
 
     def _prepare_update(self, function: Any) -> tuple[Change, Access]:

@@ -11,9 +11,14 @@ exactly once, and in order:
    receiver rejects each message whose stamp is not above the floor. If that message was no copy,
    the sender retries it with a higher stamp.
 4. If a message fails or is rejected, the later messages of the delivery are not applied either.
+
+A delivery that applies nothing writes nothing. berth's docs/internals/jobs.md explains why that is
+safe.
 """
 
+import copy
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from ._change import Content
@@ -28,6 +33,10 @@ from ._owner import Owner
 from ._work import Access, Work
 
 
+class _Refused(Exception):
+    """Ends an edit whose first message was not applied, and so has nothing to store or confirm."""
+
+
 class Delivery:
     def __init__(self, kind: Kind[Any], owner: Owner, delivery: Frame) -> None:
         self.error: Exception | None = None  # set if a message has failed
@@ -39,19 +48,38 @@ class Delivery:
         self._is_forget = bool(delivery.get("isForget"))
         self._applied = 0
         self._refusal: Frame = {}  # for the ack: why the next message was not applied
+        self._logs_errors = not kind.is_in_memory  # in a unit test, run_jobs raises the error
 
     def run(self) -> Work:
         """Applies the messages, and returns the ack once they are stored.
 
         If a write fails, there is no ack, and the sender repeats the whole delivery.
         """
-        while self._applied < len(self._messages) and not self._refusal:
-            yield Access(self._owner, self._forget if self._is_forget else self._receive)
+        inbox = self._kind.inbox
+        with suppress(_Refused):
+            while self._applied < len(self._messages) and not self._refusal:
+                if inbox:
+                    with inbox.share(self._owner, self._edit, self._offer) as edit:
+                        yield Access(self._owner, edit)
+                else:
+                    yield Access(self._owner, self._edit)
         return {"ack": {"applied": self._applied} | self._refusal}
+
+    def _edit(self, content: Content) -> Content:
+        return self._forget(content) if self._is_forget else self._receive(content)
+
+    def _offer(self, content: Content) -> Content:
+        """Applies the messages for another delivery's write, and records nothing for the ack."""
+        trial = copy.copy(self)
+        trial._logs_errors = False  # this delivery's own edit repeats a message that fails
+        with suppress(_Refused):
+            return trial._edit(content)
+        return content
 
     def _receive(self, content: Content) -> Content:
         """Applies as many of the remaining messages as fit into one write."""
         receipts = dict.fromkeys(content.header.receipts)
+        applied_before, receipts_before = self._applied, len(receipts)
         size = 0
         for message in self._messages[self._applied :]:
             if message["t"] not in receipts:  # with a receipt, it is a repeat
@@ -60,10 +88,14 @@ class Delivery:
                     break
                 content = changed
                 receipts[message["t"]] = None
+                size += len(content.text or "")
             self._applied += 1
-            size += len(content.text or "")
             if size >= BATCH_BYTES_MAX:
                 break
+        if self._applied == applied_before:
+            raise _Refused
+        if len(receipts) == receipts_before:
+            return content
         header = content.header.draft()
         header.receipts = tuple(receipts)
         return content._replace(header=header)
@@ -84,7 +116,7 @@ class Delivery:
             try:
                 return self._kind.edit_of(_as_change(function, received), is_request=False)(content)
             except Exception as error:
-                if not self._kind.is_in_memory:  # in a unit test, run_jobs raises the error
+                if self._logs_errors:
                     logger.exception("the message %s to %s has failed", name, identity)
                 self._fail(error)
                 self._refusal["isHandlerError"] = True
@@ -101,6 +133,8 @@ class Delivery:
         header.receipts = tuple(token for token in header.receipts if token not in forgotten)
         header.floor = max(header.floor, *(message.get("stamp", 0) for message in self._messages))
         self._applied = len(self._messages)
+        if (header.receipts, header.floor) == (content.header.receipts, content.header.floor):
+            return content
         return content._replace(header=header)
 
 

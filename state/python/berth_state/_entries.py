@@ -9,6 +9,9 @@ it on another member. So the alarm must cover each stored entry:
 3. Only the State's reply to the alarm postpones the alarm. Until that reply, an alarm that was set
    once also covers each entry with a later time, and no further call is needed. See read.
 
+The cluster has a limited number of alarms, so a key without entries gives its alarm up. See
+_give_up.
+
 The steps run under the key's lock, so the agent gets the reports in the order of the writes.
 """
 
@@ -19,6 +22,9 @@ from ._log import logger
 from ._owner import Owner
 from ._table import Copy
 from ._time import NEVER, now_in_milliseconds
+
+# The agent sets the alarm for an entry at least this far ahead, as in Go's package jobs.
+RECOVERY_DELAY_MILLISECONDS = 5000
 
 
 class Entries:
@@ -31,6 +37,8 @@ class Entries:
         A crash between the two steps causes only a needless alarm. In the other order, it could
         leave a job that never runs.
         """
+        if not header.texts:
+            return self._give_up(owner, copy)
         at = header.earliest_changed
         if at == NEVER:
             return copy
@@ -89,6 +97,19 @@ class Entries:
             message = "cannot set the alarm for the stored jobs and messages of %s: %r"
             logger.warning(message, owner.identity, error)
             return copy  # the caller's own work needs no alarm, and the next call tries again
+
+    def _give_up(self, owner: Owner, copy: Copy) -> Copy:
+        """Makes the alarm of a key without entries come within seconds.
+
+        The reply to that alarm ends it, or postpones it to a deadline or a new entry. So nothing
+        can be lost. This does not wait, because a cancellation must work without a leader.
+        """
+        at = copy.header.earliest() if copy.jobs_alarm_by is None else copy.jobs_alarm_by
+        now = now_in_milliseconds()
+        if at == NEVER or at <= now + RECOVERY_DELAY_MILLISECONDS:
+            return copy  # so a job that was due needs no call
+        self._agent.hasten_alarm(owner, {"jobsAt": int(now)})
+        return copy._replace(jobs_alarm_by=NEVER)
 
     def _set_alarm(self, owner: Owner, copy: Copy, at: float) -> AlarmSteps:
         if at != NEVER:

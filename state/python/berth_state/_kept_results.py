@@ -1,7 +1,7 @@
-"""Keeps the result of a job in memory if the write that should store it has failed.
+"""Keeps the result of a job in memory until it is stored.
 
-The job's next attempt then only repeats the write, so an outage of the database repeats no side
-effect.
+If the commit fails, the job's next attempt only repeats the change and its write. So neither an
+outage of the database nor a full value repeats a side effect.
 """
 
 import threading
@@ -22,6 +22,7 @@ class KeptResults:
         self._by_token: dict[str, Kept] = {}  # oldest first
 
     def keep(self, token: str, result: object) -> None:
+        """Keeps a result for KEPT_RESULT_SECONDS from now."""
         with self._guard:
             self._by_token.pop(token, None)
             self._by_token[token] = Kept(result, time.monotonic() + KEPT_RESULT_SECONDS)

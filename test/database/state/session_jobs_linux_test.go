@@ -161,13 +161,18 @@ func (d *timed) run(token string) agentCall {
 // runWithoutHandler checks that a run succeeds without an attempt.
 func (d *timed) runWithoutHandler(token string) {
 	d.t.Helper()
-	r := d.run(token)
+	d.awaitWithoutHandler(d.run(token)).wantSuccess()
+}
+
+// awaitWithoutHandler checks that a run ends without an attempt.
+func (d *timed) awaitWithoutHandler(r agentCall) agentCall {
+	d.t.Helper()
 	d.eventually("the run has no reply", func() bool {
 		hasEnded := len(r.result) > 0
 		d.do("countAttempts").wantValue(*d.attempts)
 		return hasEnded
 	})
-	r.wantSuccess()
+	return r
 }
 
 func (d *timed) amend(amendments ...jobs.Amendment) agentCall {

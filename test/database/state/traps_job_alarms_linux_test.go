@@ -1,6 +1,10 @@
 package state
 
-import "github.com/berth/berth/internal/jobs"
+import (
+	"time"
+
+	"github.com/berth/berth/internal/jobs"
+)
 
 // jobAlarmTraps check that a stored entry always has an alarm.
 var jobAlarmTraps = []trap{
@@ -8,6 +12,7 @@ var jobAlarmTraps = []trap{
 	{"job-alarm-first", all, withJobs(jobAlarmFirst)},
 	{"job-alarm-once", all, withJobs(jobAlarmOnce)},
 	{"job-alarm-earlier", all, withJobs(jobAlarmEarlier)},
+	{"job-alarm-given-up", all, withJobs(jobAlarmGivenUp)},
 	{"job-alarm-before-write", all, withJobs(alarmBeforeJobWrite)},
 	{"job-late-schedule", all, withJobs(lateSchedule)},
 	{"job-row-without-alarm", all, withJobs(jobRowWithoutAlarm)},
@@ -68,6 +73,33 @@ func jobAlarmEarlier(d *timed) {
 	d.fire().wantNext(soon)
 	d.amend(jobs.Amendment{Token: token, At: past * 1000}).wantSuccess()
 	d.wantAlarm(past)
+}
+
+// A key without entries has its alarm come soon, so that the reply can end it.
+func jobAlarmGivenUp(d *timed) {
+	wantEnd := func() {
+		d.t.Helper()
+		d.eventually("the key keeps its alarm", func() bool { return d.agent.alarm() != 0 && d.agent.alarm() <= time.Now().UnixMilli() })
+		d.fire().wantNext(0)
+	}
+	stored := storedJob("0-a", "work", soon)
+	d.insertKey("1", columnWith("", stored))
+	d.do("delete").wantSuccess() // in the call that loads the row
+	wantEnd()
+
+	d.change(schedule(options{"id": "a", "at": soon}), schedule(options{"id": "b", "at": later})).wantSuccess()
+	d.change(cancelJob("a")).wantSuccess()
+	d.awaitReports()
+	d.wantAlarm(soon)
+	d.change(cancelJob("b")).wantSuccess()
+	d.add("a").wantItems("a")
+	wantEnd()
+	d.wantSets(3)
+
+	d.schedule(options{"id": "a", "at": soon})
+	d.wantAlarm(soon)
+	d.agent.replyTo("alarm", noLeader)
+	d.change(cancelJob("a")).wantSuccess()
 }
 
 // A reply that had read the previous row would end the alarm that was just set.

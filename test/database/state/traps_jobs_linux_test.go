@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/berth/berth/internal/jobs"
@@ -30,7 +31,9 @@ var attemptTraps = []trap{
 	{"job-late-cancel", all, withJobs(lateCancel)},
 	{"job-handler-error", all, withJobs(handlerFails(throwError, soldOut))},
 	{"job-handler-state-error", all, withJobs(handlerFails(throwStateError, ".*another key has moved"))},
-	{"job-result-throws", all, withJobs(resultThrows)},
+	{"job-result-throws", all, withJobs(resultThrows(throwError, soldOut))},
+	{"job-result-state-error", all, withJobs(resultThrows(throwStateError, ".*another key has moved"))},
+	{"job-result-too-large", all, withJobs(resultTooLarge)},
 	{"job-abort", all, withJobs(ignoredAbort)},
 	{"job-moved-key", all, withJobs(jobOfMovedKey)},
 	{"job-amend", all, withJobs(amendsJob)},
@@ -188,14 +191,25 @@ func handlerFails(how step, pattern string) func(*timed) {
 	}
 }
 
-// Such a result is not kept: it would fail for as long as it stayed.
-func resultThrows(d *timed) {
+// The failure counts as the handler's, but the next attempt repeats only the change.
+func resultThrows(how step, pattern string) func(*timed) {
+	return func(d *timed) {
+		token := d.schedule(options{})
+		d.begin(token).end(appendItem("lost"), scheduleID("lost"), how).wantFailure(pattern, true)
+		d.awaitWithoutHandler(d.run(token)).wantFailure(pattern, true)
+		d.wantRow([]string{token})
+	}
+}
+
+// The result fits once a request has made room.
+func resultTooLarge(d *timed) {
+	half := strings.Repeat("x", 600_000)
+	d.change(appendItem(half)).wantSuccess()
 	token := d.schedule(options{})
-	d.begin(token).end(appendItem("lost"), scheduleID("lost"), throwError).wantFailure(soldOut, true)
-	d.begin(token).end(appendItem("lost"), throwStateError).wantFailure(".*another key has moved", true)
-	d.wantRow([]string{token})
-	d.begin(token).end(appendItem("a")).wantSuccess()
-	d.wantStored("a")
+	d.begin(token).end(appendItem(half)).wantFailure(".*1 MiB", true)
+	d.change(step{"clear"}).wantSuccess()
+	d.runWithoutHandler(token)
+	d.wantStored(half)
 }
 
 // An attempt that ignores its abort neither writes, nor disturbs the next one.

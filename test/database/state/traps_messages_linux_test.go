@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/berth/berth/internal/jobs"
@@ -13,6 +14,9 @@ var messageTraps = []trap{
 	{"message-sender-deleted", all, withJobs(senderDeleted)},
 	{"message-receive", all, withJobs(receivesMessages)},
 	{"message-twice", all, withJobs(deliveredTwice)},
+	{"message-applies-nothing", all, withJobs(deliveryAppliesNothing)},
+	{"message-stale-receiver", all, withJobs(staleReceiver)},
+	{"message-burst", all, withJobs(burstSharesWrites)},
 	{"message-reply", all, withJobs(repliesToMessage)},
 	{"message-reply-without-alarm", all, withJobs(replyWithoutAlarm)},
 	{"message-write-lands", all, withJobs(failedReceipt(true))},
@@ -76,6 +80,56 @@ func deliveredTwice(d *timed) {
 	d.forget(adding("other", 6))
 	d.under(2).deliver(adding("a", 5), adding("b", 7)).wantApplied(2)
 	d.wantRow(nil, "a", "b")
+}
+
+// A receipt that the owner has only loaded may not be durable, so the first repeat under an epoch is written.
+func deliveryAppliesNothing(d *timed) {
+	d.forget(adding("other", 4))
+	d.deliver(adding("a", 5)).wantApplied(1)
+	d.deliver(adding("a", 5)).wantApplied(1)
+	d.wantWrites(2)
+
+	d = d.under(2)
+	d.deliver(adding("late", 4)).wantAck(jobs.Ack{Floor: 4})
+	d.deliver(jobs.Entry{Token: "b", Name: "newer", At: 6, Stamp: 6}).wantStopAt(0, "newer", false)
+	d.deliver(message("b", 6, throwError)).wantStopAt(0, "sold out", true)
+	d.wantWrites(2)
+	d.deliver(adding("a", 5)).wantApplied(1)
+	d.deliver(adding("a", 5), adding("late", 4)).wantAck(jobs.Ack{Applied: 1, Floor: 4})
+	d.wantWrites(3)
+}
+
+// The earlier owner's copy lacks the receipt, so it must not report that receipt as forgotten.
+func staleReceiver(d *timed) {
+	d.deliver(adding("a", 5)).wantApplied(1)
+	d.under(2).deliver(adding("b", 6)).wantApplied(1)
+	d.post(jobs.Delivery{IsForget: true, Messages: []jobs.Entry{adding("b", 6)}}).wantNoneApplied()
+	d.wantReceipts(0, "a", "b")
+}
+
+// The deliveries that wait for a write share the next one. One that fails affects no other.
+func burstSharesWrites(d *timed) {
+	const burst = 12
+	d.deliver(adding("forgotten", 4)).wantApplied(1)
+	write := d.holdWrite("first")
+	calls := []agentCall{d.deliver(adding("first", 5))}
+	write.await()
+	failing := d.deliver(message("failing", 5, appendItem("lost"), throwError))
+	calls = append(calls, d.post(jobs.Delivery{IsForget: true, Messages: []jobs.Entry{adding("forgotten", 4)}}))
+	for i := range burst {
+		calls = append(calls, d.deliver(message(fmt.Sprint(i), 5, appendItem("x"))))
+	}
+	d.awaitReports()
+	d.letStart()
+	write.deliver()
+	for _, call := range calls {
+		call.wantApplied(1)
+	}
+	failing.wantStopAt(0, "sold out", true)
+	d.wantRow(nil, append([]any{"forgotten", "first"}, slices.Repeat([]any{"x"}, burst)...)...)
+	if got := d.stored().version; got > burst/2 {
+		d.t.Fatalf("got %d writes for %d deliveries", got, len(calls))
+	}
 }
 
 func repliesToMessage(d *timed) {

@@ -36,6 +36,7 @@ const steps = {
   scheduleNested: ({ key }, levels) => key.schedule("work", { args: nested(levels) }),
   sendNested: ({ key }, levels) => key.send("wallet", "1", "do", nested(levels)),
   removeField: ({ cart }, name) => delete cart[name],
+  clear: ({ cart }) => { cart.items = []; },
   delete: ({ key }) => key.delete(),
   keepKey: ({ key, notes }) => { notes.key = key; },
   throw() { throw new Error("sold out"); },

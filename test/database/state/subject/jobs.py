@@ -71,6 +71,7 @@ STEPS: dict[str, Callable[..., object]] = {
     "scheduleNested": lambda c, levels: c.key.schedule("work", args=nested(levels)),
     "sendNested": lambda c, levels: c.key.send("wallet", "1", "do", nested(levels)),
     "removeField": lambda c, name: c.cart.pop(name),
+    "clear": lambda c: c.cart.update(items=[]),
     "delete": lambda c: c.key.delete(),
     "keepKey": lambda c: c.notes.update(key=c.key),
     "throw": lambda _: throw(Exception("sold out")),
