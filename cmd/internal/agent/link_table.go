@@ -59,6 +59,56 @@ func (r *run) announceTables(ctx context.Context, labels map[string]string) map[
 	return all
 }
 
+// checkRoutesWithoutState fails if the service uses berth-state, but has no State for a routed kind that another
+// member stores in a table. That is usually a route for the receiver of a message. The route would make this agent
+// take a share of the other service's keys, which its own service cannot serve.
+//
+// The check precedes the join, so that the member gets no key meanwhile. A service may open its States one by one,
+// so a missing State gets --hook-timeout to appear.
+func (r *run) checkRoutesWithoutState(ctx context.Context) error {
+	if !slices.ContainsFunc(r.table.Kinds, r.links.Stores) {
+		return nil
+	}
+	deadline := time.Now().Add(r.config.HookTimeout)
+	for _, kind := range r.table.Kinds {
+		for !r.links.Stores(kind) {
+			other, err := r.findMemberWithTable(ctx, kind)
+			if err == nil && other == "" {
+				break
+			}
+			if err == nil && time.Now().After(deadline) {
+				return fmt.Errorf("%w: this service has no State for the kind %s, which %s keeps in a table; "+
+					"remove the kind's --route, which a sender of messages does not need, or open its State when the service starts",
+					errOtherTable, kind, other)
+			}
+			if err != nil { // like the join, the check waits for the cluster
+				r.report.warn("cannot list the members of a kind that has no State", "kind", kind, "error", err)
+			}
+			if !ctxtime.Wait(ctx, tableRetryDelay) {
+				return context.Cause(ctx)
+			}
+		}
+	}
+	return nil
+}
+
+// findMemberWithTable returns the name of another member that announces a table for the kind, or "". It ignores
+// cordoned members, which may be about to leave.
+func (r *run) findMemberWithTable(ctx context.Context, kind string) (placement.MemberID, error) {
+	members, err := r.client.Members(ctx, lookupclient.MemberFilter{Kind: kind, Cordons: true})
+	for _, m := range members {
+		if r.hasTableLabel(m, kind) && !m.Cordoned {
+			return m.Name, nil
+		}
+	}
+	return "", err
+}
+
+// hasTableLabel reports whether m is another live member that announces a table for the kind.
+func (r *run) hasTableLabel(m lookupclient.MemberInfo, kind string) bool {
+	return m.Name != r.config.Member.Name && m.State == placement.MemberLive && m.Labels[tableLabelPrefix+kind] != ""
+}
+
 // checkAnnouncedTables compares the announced tables with those of the members that have joined earlier. It
 // must run after the join: if two members start together, the later one is then sure to see the earlier.
 func (r *run) checkAnnouncedTables(ctx context.Context) error {
@@ -104,7 +154,7 @@ func (r *run) compareTable(ctx context.Context, kind, id string, counts func(loo
 	for {
 		members, err := r.client.Members(ctx, lookupclient.MemberFilter{Kind: kind, Cordons: true})
 		members = slices.DeleteFunc(members, func(m lookupclient.MemberInfo) bool {
-			return m.Name == r.config.Member.Name || m.State != placement.MemberLive || m.Labels[label] == "" || !counts(m)
+			return !r.hasTableLabel(m, kind) || !counts(m)
 		})
 		slices.SortFunc(members, func(a, b lookupclient.MemberInfo) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
 		switch {
