@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/http"
 
@@ -14,9 +15,11 @@ import (
 
 // This file carries the messages of lookupclient.Key.Send between processes.
 
+var errNoRoomForPost = fmt.Errorf("the service needs a label of its own to send messages: set at most %d in Member.Labels", placement.MemberLabelsMax-1)
+
 // openPost returns the Post of this process, and makes the member of config send its messages through that
 // Post. If a kind has jobs or messages, it also adds the label by which receivers recognize this process as a
-// member.
+// member. If the application's labels leave no room for that one, the member still joins, but cannot send messages.
 func (s *Service) openPost(client *lookupclient.Client, config *lookupclient.MemberConfig) *jobs.Post {
 	do := func(id placement.Identity, req *http.Request) (*http.Response, error) { return s.Router().Do(id, req) }
 	post := jobs.NewPost(do, func(ctx context.Context) (values []string, _ error) {
@@ -26,6 +29,10 @@ func (s *Service) openPost(client *lookupclient.Client, config *lookupclient.Mem
 		}
 		return values, err
 	})
+	if len(config.Labels) >= placement.MemberLabelsMax {
+		private.Of(config).SetDeliver(func(context.Context, jobs.Delivery) (jobs.Ack, error) { return jobs.Ack{}, errNoRoomForPost })
+		return post
+	}
 	private.Of(config).SetDeliver(post.Deliver)
 	if private.Of(config).HasJobs() {
 		labels := map[string]string{}
