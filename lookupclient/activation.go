@@ -71,6 +71,7 @@ type Activation struct {
 	owner        atomic.Bool                  // true from the confirmation until the release or a revocation
 	kept         atomic.Bool                  // see Kept
 	served       atomic.Bool                  // a handler has succeeded
+	storedWork   atomic.Int32                 // see privateActivation.BeginStoredWork
 	uses         recentUses                   // empty without MemberConfig.HandOver
 
 	// mayHaveDeadline indicates that the kind's State has loaded a value. It does not change after
@@ -144,7 +145,12 @@ func (a *Activation) Kept() bool { return a.kept.Load() }
 // requests, and the identity is released once the running handlers, [Kind.Run] and
 // [Kind.Deactivate] have returned. A handler may call it. In [Kind.Activate], it makes the
 // activation fail. Stop does nothing if the activation is stopping already.
-func (a *Activation) Stop() { a.requestStop(ErrStopped) }
+//
+// The identity's running jobs get their time to finish, like running handlers: see [HandleJob].
+func (a *Activation) Stop() {
+	a.spareJobs()
+	a.requestStop(ErrStopped)
+}
 
 // requestStop stops the activation from any goroutine, including the loop's.
 func (a *Activation) requestStop(cause error) {

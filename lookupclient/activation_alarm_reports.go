@@ -135,6 +135,7 @@ func (x *tableAlarms) set(ctx context.Context, a *Activation, atMs int64, ends u
 	defer cancel()
 	incarnation := a.scope.Lease
 	s := &alarms.Set{Key: keyOf(a), AtMs: atMs, Ends: ends, Bound: &a.alarmBound, Outcome: make(chan *apiv1.AlarmOutcome, 1)}
+	s.IsForStoredWork = a.storedWork.Load() > 0
 	x.post(incarnation, func() { x.tracker.Add(s) })
 	select {
 	case o := <-s.Outcome:

@@ -55,7 +55,7 @@ func (t *activationTable) stopSome() (again <-chan struct{}) {
 	for n := min(budget, stopsPerStep); n > 0 && len(d.queue) > 0; {
 		a := d.queue[0]
 		d.queue[0], d.queue = nil, d.queue[1:]
-		if t.stopForLeave(a) {
+		if t.stopQueued(a) {
 			d.stopped++
 			n--
 		}
@@ -86,8 +86,18 @@ func (t *activationTable) queueKept() {
 	d.nextScan = now.Add(keptScanInterval)
 }
 
-// stopForLeave stops an activation gracefully. It returns false if the activation has ended, or was already
-// asked to stop.
+// stopQueued is stopForLeave for an activation of the drainQueue. The always-on activations of a lingering member
+// stop before Leave has waited for the member's jobs, so each waits for its own.
+func (t *activationTable) stopQueued(a *Activation) bool {
+	if t.stoppingAll || !t.isCurrent(a) || a.stopRequested {
+		return t.stopForLeave(a)
+	}
+	t.stopAfterJobs(a, ErrLeaving)
+	return true
+}
+
+// stopForLeave stops an activation gracefully, without a further wait for its jobs. It returns false if the
+// activation has ended, or was already asked to stop.
 func (t *activationTable) stopForLeave(a *Activation) bool {
 	if !t.isCurrent(a) || a.stopRequested {
 		return false

@@ -85,6 +85,7 @@ func (c *checkedActivation) HasStopped() bool { return c.a.state() == stateStopp
 func (c *checkedActivation) Release() {
 	t := c.a.kind.table
 	t.host.post(func() {
+		t.endJobWait(c.a) // a sick member does not wait for jobs
 		if c.a.state() == stateActive {
 			t.scheduleStop(c.a, ErrStopRequested) // to the application, this is a move
 		}

@@ -22,7 +22,7 @@ type hostingMember interface {
 	send(*apiv1.FromMember)
 }
 
-// activationHost is the environment that the activations of one member share. It never changes, and any
+// activationHost is the environment that the activations of one member share. Its fields never change, and any
 // goroutine may use it.
 type activationHost struct {
 	hostingMember
@@ -34,6 +34,9 @@ type activationHost struct {
 	jobs      *hostedJobs // nil if no kind has jobs
 	deadlocks *deadlock.Reporter
 
+	cordoned    <-chan struct{} // closed once the cluster has cordoned a member that is leaving
+	setCordoned func()
+
 	// These are short forms of fields of config and client.
 	name     placement.MemberID
 	now      func() time.Duration // the member's clock
@@ -42,6 +45,7 @@ type activationHost struct {
 }
 
 func newActivationHost(ctx context.Context, member hostingMember, config *MemberConfig, client *memberClient, tasks *sync.WaitGroup) *activationHost {
+	cordoned := make(chan struct{})
 	return &activationHost{
 		hostingMember: member,
 		config:        config,
@@ -49,6 +53,8 @@ func newActivationHost(ctx context.Context, member hostingMember, config *Member
 		ctx:           ctx,
 		tasks:         tasks,
 		deadlocks:     deadlock.NewReporter(ctx, client.members),
+		cordoned:      cordoned,
+		setCordoned:   sync.OnceFunc(func() { close(cordoned) }),
 		name:          config.Name,
 		now:           config.Now,
 		warnings:      client.warnings,

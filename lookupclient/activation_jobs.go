@@ -2,6 +2,7 @@ package lookupclient
 
 import (
 	"context"
+	"time"
 
 	"github.com/berth/berth/internal/jobs"
 )
@@ -50,10 +51,16 @@ func (x *hostedJobs) observe(a jobs.Attempt) {
 	go x.table.host.logger().Warn(message, attributes...) // the runner must not wait for a slow logger
 }
 
-// jobRunner returns the runner of all the member's jobs, or nil if no kind has jobs.
-func (t *activationTable) jobRunner() *jobs.Runner {
+// jobRunner returns the runner of all the member's jobs, or nil if no kind has jobs. stopTime is the longest
+// time that a graceful stop gives to the jobs of any kind.
+func (t *activationTable) jobRunner() (_ *jobs.Runner, stopTime time.Duration) {
 	if t.host.jobs == nil {
-		return nil
+		return nil, 0
 	}
-	return t.host.jobs.runner
+	for _, k := range t.kinds {
+		if k.hasJobs() {
+			stopTime = max(stopTime, k.jobStopTime())
+		}
+	}
+	return t.host.jobs.runner, stopTime
 }

@@ -160,6 +160,7 @@ func (a *Activation) stopAsCrash(err error) {
 	a.failure.CompareAndSwap(nil, &text)
 	a.requestStop(err)
 	a.closeGate(err) // requestStop does nothing once the lease has expired
+	a.abortJobs(err)
 	if !isPanic(*a.closed.Load()) {
 		// A stop may have begun earlier for another cause. Kind.Deactivate must still learn of the crash, or
 		// it would save a change that is half made.

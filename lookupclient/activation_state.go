@@ -34,7 +34,8 @@ import (
 // checkStopWaits. In each case, onStopped releases the identity.
 //
 // A graceful stop comes from the cluster or Member.Leave (both through scheduleStop), from a limit
-// of the kind (passivate), or from the application (requestStop).
+// of the kind (passivate), or from the application (requestStop). activation_jobs_stop.go lets the
+// running jobs finish first.
 //
 // In any state, the end of the incarnation makes the activation an orphan. An orphan takes the
 // remaining steps of a stop, but may not act, and releases nothing.
@@ -114,6 +115,7 @@ func (t *activationTable) onConfirmed(a *Activation) {
 	if a.kind.Run != nil {
 		a.running = true
 		t.host.goCallback(a.callRun, func() {
+			a.spareJobs()
 			a.closeGate(cmp.Or(a.stopCause(), ErrStopped)) // the loop may not have seen a lost lease yet
 			t.host.post(func() { t.onRunReturned(a) })
 		})

@@ -100,6 +100,7 @@ func (h stateHost) turnOf(ctx context.Context) (turn *heldTurn, inTurn bool) {
 // use of the activation.
 func (h stateHost) takeTurn(ctx context.Context, work func(ctx context.Context, turn *heldTurn) error) error {
 	r := newRequest(ctx, h.a, modeInternal)
+	r.purpose = purposeJob
 	return h.a.serve(r, func(ctx context.Context, _ *Activation) error { return work(ctx, (*heldTurn)(r)) })
 }
 
@@ -217,6 +218,7 @@ func (h stateHost) newQueue(row jobs.Row) *jobs.Queue {
 	}
 	a.hasRunBesideTurns.Store(true)
 	queue := a.host().jobs.runner.NewQueue(a.Identity, a.Epoch, hostedKey{row, a})
+	privateActivation{a}.DrainJobsWith(queue.Drain, a.kind.jobStopTime())
 	// Activation.Context would turn off the default IdleTimeout, but a key whose jobs only wait may become idle.
 	context.AfterFunc(a.scope.Context(), queue.Close)
 	return queue
@@ -228,27 +230,16 @@ type hostedKey struct {
 	a *Activation
 }
 
-// Hold runs an attempt as a subscriber. A subscriber takes no turn, has no HandlerTimeout, and keeps the activation
-// from being idle only while it runs.
-func (k hostedKey) Hold(ctx context.Context, _ bool, work func(ctx context.Context) error) error {
-	a := k.a
-	if err := a.awaitConfirmation(ctx); err != nil {
-		return err
-	}
-	r := newRequest(context.WithValue(ctx, jobKey{a}, true), a, modeSubscriber)
-	return a.serve(r, func(ctx context.Context, _ *Activation) error { return work(ctx) })
+func (k hostedKey) Hold(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error {
+	return privateActivation{k.a}.HoldForAttempt(ctx, isDelivery, work)
 }
 
-// Move sets the alarm, and stops the activation.
-func (k hostedKey) Move(wakeAt time.Time) {
-	a := k.a
-	ctx := a.scope.Context()
-	if a.awaitConfirmation(ctx) != nil {
-		return
-	}
-	// If this call fails, the alarm that every stored entry has still wakes the key, a few seconds later.
-	_, _ = a.setAlarm(ctx, wakeAt)
-	a.requestStop(ErrLeaving)
+func (k hostedKey) Move(wakeAt time.Time) { privateActivation{k.a}.MoveForJob(wakeAt) }
+
+// hasUnknownValue reports whether a write of a State with jobs has had an unknown outcome.
+func (a *Activation) hasUnknownValue() bool {
+	_, err := a.withJobsAlarm(time.Time{})
+	return err != nil
 }
 
 // needsAlarmForJobs reports whether the activation's row has, or may have, a job or a message.
@@ -277,5 +268,6 @@ func (p privateActivation) Receive(ctx context.Context, d jobs.Delivery) (jobs.A
 	if !a.kind.hasJobs() {
 		return jobs.Ack{}, fmt.Errorf("in the receiver's release, kind %s has no messages", a.Identity.Kind)
 	}
+	defer p.BeginStoredWork()()
 	return a.cell.receive(ctx, d)
 }

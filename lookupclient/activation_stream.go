@@ -37,6 +37,10 @@ func (t *activationTable) handleMessage(msg *apiv1.ToMember, isLingering bool) {
 		for _, h := range x.Stop.Held {
 			t.handleStop(h)
 		}
+	case *apiv1.ToMember_Cordoned:
+		if x.Cordoned.GetUnsupported() == "" {
+			t.host.setCordoned()
+		}
 	case *apiv1.ToMember_Owned:
 		t.handleOwned(x.Owned.GetHeld())
 	case *apiv1.ToMember_Outcome:

@@ -59,8 +59,11 @@ type requestGate struct {
 	count              int32 // of calls
 	// abandoned indicates that the member has stopped waiting for the requests.
 	abandoned bool
-	// unused indicates that only calls of Activation.Do keep the activation from being passivated.
+	// unused indicates that only calls of Activation.Do or deliveries keep the activation from being passivated.
 	unused bool
+	// drainsJobs indicates that a graceful stop lets no job start. sparesJobs indicates that the running jobs
+	// continue, and may take turns, although the gate is closed.
+	drainsJobs, sparesJobs bool
 	// livesInMemory and sockets exempt the activation from the default Kind.IdleTimeout.
 	livesInMemory bool
 	sockets       int32 // upgraded connections, which may outlast their handlers
@@ -68,18 +71,21 @@ type requestGate struct {
 	wakes    uint32        // counts the calls of Activation.WakeBy
 	stopping chan struct{} // nil until Activation.Stopping is called
 	stuck    *stuckQueue   // nil unless requests wait for a handler that has timed out
+	jobs     *jobDrainer   // nil until the identity has a job or a message
 }
 
 func (g *requestGate) empty() bool { return g.calls.first == nil && g.subscribers.first == nil }
 
-// inUse reports whether there is a request that does not come from Activation.Do.
+// inUse reports whether there is a request that restarts the idle time.
 func (g *requestGate) inUse() bool {
-	for r := range g.calls.all {
-		if r.mode != modeInternal {
-			return true
+	for _, list := range []requestList{g.calls, g.subscribers} {
+		for r := range list.all {
+			if r.isUse() {
+				return true
+			}
 		}
 	}
-	return g.subscribers.first != nil
+	return false
 }
 
 func (g *requestGate) add(r *request) {
@@ -112,7 +118,11 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 	callback := a.closed.Load() != nil && slices.Contains(routing.Chain(r.Parent), a.Epoch)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	switch cause := a.stopCause(); {
+	cause := a.stopCause()
+	if takesTurn && a.gate.spares(r) {
+		cause = a.scope.Cause()
+	}
+	switch {
 	case cause != nil && (!callback || a.gate.calls.first == nil || a.scope.Cause() != nil):
 		return nil, goneError(a.host().name, a.Identity, cause)
 	case cause != nil:
@@ -120,6 +130,8 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 		if a.kind.Serial || r.mode == modeSubscriber || isCrash(cause) {
 			return nil, fmt.Errorf("%w: %v: a call chain returned to it while it stops", ErrBusy, a.Identity)
 		}
+	case r.purpose == purposeDelivery && a.gate.unused:
+		return nil, errIdleSender
 	case !takesTurn:
 	case a.gate.calls.first == nil:
 		r.turnBegan = time.Now()
@@ -130,6 +142,7 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 	default:
 		r.turn = make(chan struct{})
 	}
+	a.gate.unused = a.gate.unused && !r.isUse()
 	a.gate.add(r)
 	return r.turn, nil
 }
@@ -137,7 +150,7 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 // finish removes r from the activation's requests. The last request of a stopping activation lets
 // the stop continue.
 func (a *Activation) finish(r *request) {
-	if r.mode != modeInternal {
+	if r.isUse() {
 		a.kind.recent.touch(a) // first, so that the activation never looks idle with an old time
 	}
 	a.mu.Lock()
@@ -171,7 +184,7 @@ func (a *Activation) finish(r *request) {
 func (g *requestGate) rejectQueued() {
 	for _, r := range slices.Collect(g.calls.all) {
 		// A handler that has yielded its turn has started, so it must not be rejected and retried.
-		if r.turn != nil && !r.hasYielded {
+		if r.turn != nil && !r.hasYielded && !g.spares(r) {
 			g.remove(r)
 			r.wake()
 		}

@@ -292,7 +292,8 @@ func (m *Member) Err() error {
 // same limits, Leave then waits for the streams that the member's HTTP routers relay.
 //
 // If a [State] has jobs, the member then cordons itself, and keeps serving until its running jobs have
-// finished, for up to 9.5s. A key moves instead of starting another. A deadline and EndLinger end that too.
+// finished, for up to 9.5s, or longer with [Kind.StopTimeout]. A key moves instead of starting another.
+// A deadline and EndLinger end that wait too.
 //
 // With [MemberConfig.HandOver], the member then moves its busy identities ahead of their requests. A
 // deadline and EndLinger end that in the same way. Leave logs how many it has moved, and why it ended.

@@ -8,10 +8,8 @@ import (
 )
 
 // This file has the member's part in jobs and messages: the settings that package service provides, and the wait
-// for running jobs during Leave. activation_jobs.go has the runner that the member's activations share.
-
-// jobDrainTime is how long Leave waits for running jobs before it stops their keys, which aborts the jobs.
-const jobDrainTime = 9500 * time.Millisecond
+// for running jobs during Leave. activation_jobs.go has the runner that the member's activations share, and
+// activation_jobs_stop.go the other stops.
 
 type memberConfigView = private.View[privateMemberConfig]
 
@@ -23,6 +21,16 @@ func (privateMemberConfig) For(c *MemberConfig) privateMemberConfig { return pri
 
 // HasJobs reports whether the State of any kind has jobs or messages.
 func (p privateMemberConfig) HasJobs() bool { return p.c.hasJobs() }
+
+// JobStopTimeout returns the longest [Kind.StopTimeout] that is set for a kind with jobs, or zero.
+func (p privateMemberConfig) JobStopTimeout() (longest time.Duration) {
+	for _, k := range p.c.Kinds {
+		if k.hasJobs() {
+			longest = max(longest, k.StopTimeout)
+		}
+	}
+	return longest
+}
 
 // SetDeliver lets the member send messages through deliver.
 func (p privateMemberConfig) SetDeliver(deliver jobs.Deliver) { p.c.deliver = deliver }
@@ -42,7 +50,7 @@ func (c *MemberConfig) hasJobs() bool {
 // any hand-over. The member's loop owns it.
 type jobDrain struct {
 	until    time.Time       // when the time for the jobs runs out; zero until the wait begins
-	idle     <-chan struct{} // closed once no attempt is running; nil until the member is cordoned
+	idle     <-chan struct{} // closed once no attempt is running; nil until the wait begins
 	hasEnded bool
 }
 
@@ -53,17 +61,12 @@ type jobDrain struct {
 // owner only after the key's jobs had finished.
 func (l *memberLoop) awaitsJobs(now time.Time) bool {
 	g, d := l.linger, &l.linger.jobs
-	runner := l.table.jobRunner()
+	runner, stopTime := l.table.jobRunner()
 	if runner == nil || d.hasEnded {
 		return false
 	}
 	if d.until.IsZero() {
-		d.until = now.Add(jobDrainTime)
-	}
-	// A draining runner moves a key instead of starting its job. Before the cluster has cordoned this member, it
-	// could place that key here again.
-	if g.cordoned && d.idle == nil {
-		d.idle = runner.Drain()
+		d.until, d.idle = now.Add(stopTime), runner.Drain()
 	}
 	select {
 	case <-d.idle:
@@ -71,9 +74,7 @@ func (l *memberLoop) awaitsJobs(now time.Time) bool {
 	default:
 		n := l.table.size()
 		isLate := !now.Before(d.until) || g.isDeadlineNear(now, pacing(n, l.m.config.LeaveRate))
-		// If renewals fail, the second half of the lease is needed to save and release the keys.
-		isLosingLease := l.incarnation.Remaining() <= l.ttl/2
-		d.hasEnded = n == 0 || isLate || isLosingLease || l.isLingerInterrupted()
+		d.hasEnded = n == 0 || isLate || l.isLosingLease() || l.isLingerInterrupted()
 	}
 	return !d.hasEnded
 }

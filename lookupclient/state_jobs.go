@@ -85,8 +85,9 @@ type Message[A any] struct {
 // repeat.
 //
 // handle takes no turn, so it may be slow. It runs concurrently with the key's requests and other jobs. ctx
-// is canceled if the job is canceled, or if its key begins to stop for any reason, including
-// [Activation.Stop]. Before [Member.Leave] stops the keys, it waits up to 9.5s for running jobs.
+// is canceled if the job is canceled, or if its key stops. A graceful stop, such as a move, [Member.Leave] or
+// [Activation.Stop], starts no further job, and first waits up to 9.5s for the running ones. Raise
+// [Kind.StopTimeout] for longer jobs. A lost lease or a crash cancels ctx immediately.
 //
 // handle returns its result as a change, or nil. If the write of that change fails, the next attempt in the
 // same process calls only the change again, and not handle. If handle or the change returns an error or

@@ -10477,7 +10477,10 @@ type AlarmReport struct {
 	// at_ms must be the earliest of its result, those SETs, and all SETs that have no outcome yet.
 	Version uint64 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	// For FAIL: the error text. The leader keeps 255 bytes.
-	Failure       string `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure string `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
+	// For SET: the activation is applying a stored message or running a stored job. Such an alarm may exceed
+	// --max-alarms by a tenth, because the other alarms may be waiting for that work. Older leaders ignore it.
+	ForStoredWork bool `protobuf:"varint,6,opt,name=for_stored_work,json=forStoredWork,proto3" json:"for_stored_work,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10545,6 +10548,13 @@ func (x *AlarmReport) GetFailure() string {
 		return x.Failure
 	}
 	return ""
+}
+
+func (x *AlarmReport) GetForStoredWork() bool {
+	if x != nil {
+		return x.ForStoredWork
+	}
+	return false
 }
 
 // AlarmOutcomes has the responses to AlarmReports, in any order and grouping.
@@ -17697,13 +17707,14 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04held\x18\x01 \x01(\v2\x0e.berth.v1.HeldR\x04held\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\"?\n" +
 	"\fAlarmReports\x12/\n" +
-	"\areports\x18\x01 \x03(\v2\x15.berth.v1.AlarmReportR\areports\"\xdf\x01\n" +
+	"\areports\x18\x01 \x03(\v2\x15.berth.v1.AlarmReportR\areports\"\x87\x02\n" +
 	"\vAlarmReport\x12.\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1a.berth.v1.AlarmReport.TypeR\x04type\x12\"\n" +
 	"\x04held\x18\x02 \x01(\v2\x0e.berth.v1.HeldR\x04held\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x18\n" +
-	"\afailure\x18\x05 \x01(\tR\afailure\"3\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\x12&\n" +
+	"\x0ffor_stored_work\x18\x06 \x01(\bR\rforStoredWork\"3\n" +
 	"\x04Type\x12\x0f\n" +
 	"\vUNSPECIFIED\x10\x00\x12\a\n" +
 	"\x03SET\x10\x01\x12\a\n" +

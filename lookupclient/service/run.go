@@ -15,6 +15,7 @@ import (
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/internal/httpproxy"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	routing "github.com/berth/berth/lookupclient/internal/route"
@@ -173,7 +174,9 @@ func (s *Service) serveRequests(running context.Context, p *ports, trust *peertl
 // stop shuts the process down gracefully. It forwards requests until the last step.
 func (s *Service) stop(ctx context.Context, p *ports, delay shutdownDelay) error {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, s.Member.Linger+s.handOver()+delay.afterLeave+stopTimeout)
+	// A kind's jobs, its handlers and its Deactivate may each take its StopTimeout.
+	limit := max(stopTimeout, 3*private.Of(&s.Member).JobStopTimeout())
+	ctx, cancel := context.WithTimeout(ctx, s.Member.Linger+s.handOver()+delay.afterLeave+limit)
 	defer cancel()
 	router := s.Router()
 	leaveErr := leave(ctx, router.Member)

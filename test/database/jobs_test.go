@@ -311,7 +311,8 @@ func testAttemptsAfterStops(t *testing.T, k *noteKey) {
 	k.change(schedule(jobOptions{}))
 	for run := range int64(3) { // the first attempt is not recorded
 		k.await("the next attempt", func() bool { return k.runs.Load() > run })
-		k.stop()
+		// A graceful stop would wait for the job, and would count no attempt.
+		k.do(func(u *noteTurn) error { u.a.Fail(errors.New("crash")); u.a.Stop(); return nil })
 		began := time.Now()
 		k.do(func(*noteTurn) error { return nil })
 		if took := time.Since(began); took > time.Second {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/agent/link"
 	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -22,7 +23,7 @@ import (
 const amendTimeout = 30 * time.Second
 
 var (
-	errNoJobs       = errors.New("the service has no State with jobs or messages for this kind: deploy a release that has one")
+	errNoJobs       = errors.New("the service has no State with jobs or messages for this kind: deploy a release that has one, or remove the kind's --route")
 	errAmendTimeout = errors.New("the State has not stored the attempt within " + amendTimeout.String())
 )
 
@@ -31,6 +32,9 @@ var (
 type jobQueues struct {
 	run    *run
 	runner *jobs.Runner
+	// overdue is done once the stop of the run has waited for the jobs. No key's stop then waits a second time.
+	overdue    context.Context
+	setOverdue context.CancelFunc
 
 	mu     sync.Mutex
 	queues map[*lookupclient.Activation]*jobs.Queue
@@ -38,7 +42,9 @@ type jobQueues struct {
 
 func newJobQueues(r *run) *jobQueues {
 	runner := jobs.NewRunner(jobs.Config{Deliver: r.deliver, Observe: r.report.jobAttempt})
-	return &jobQueues{run: r, runner: runner, queues: map[*lookupclient.Activation]*jobs.Queue{}}
+	j := &jobQueues{run: r, runner: runner, queues: map[*lookupclient.Activation]*jobs.Queue{}}
+	j.overdue, j.setOverdue = context.WithCancel(context.Background())
+	return j
 }
 
 // report handles [link.OpStored], with which a State reports a load or a write. If the activation with that
@@ -67,6 +73,7 @@ func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report 
 func (j *jobQueues) open(a *lookupclient.Activation) *jobs.Queue {
 	q := j.runner.NewQueue(a.Identity, a.Epoch, linkedKey{j.run, a})
 	j.queues[a] = q
+	private.Of(a).DrainJobsWith(func() <-chan struct{} { return j.drain(q) }, j.run.plan.Serve)
 	context.AfterFunc(a.Context(), func() {
 		q.Close()
 		j.mu.Lock()
@@ -76,29 +83,36 @@ func (j *jobQueues) open(a *lookupclient.Activation) *jobs.Queue {
 	return q
 }
 
+// drain begins the graceful stop of one key, and returns the channel for which that stop waits.
+func (j *jobQueues) drain(q *jobs.Queue) <-chan struct{} {
+	finished := q.Drain()
+	if j.overdue.Err() != nil {
+		return j.overdue.Done()
+	}
+	return finished
+}
+
 // linkedKey implements [jobs.Key] for one activation, with calls over the link to the State of its kind.
 type linkedKey struct {
 	run        *run
 	activation *lookupclient.Activation
 }
 
-func (k linkedKey) Hold(ctx context.Context, _ bool, work func(ctx context.Context) error) error {
+func (k linkedKey) Hold(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error {
 	r, a := k.run, k.activation
 	select {
-	// An alarm can activate a key before Join has returned, and so before r.member is set.
+	// An alarm can activate a key before the agent has compared the service's tables with those of the others.
 	case <-r.tables.joined:
 	case <-a.Stopping():
-	}
-	select {
-	case <-a.Stopping():
 		return errKeyStops
-	default:
 	}
-	return r.member.Subscribe(ctx, a.Identity, a.Epoch, func(ctx context.Context, _ *lookupclient.Activation) error {
-		// The subscription keeps the member from stopping the key as idle. The agent's own table of keys also
-		// releases keys that are not in use, so the attempt must count there too.
-		r.keys.Enter(a.Identity)
-		defer r.keys.Leave(a.Identity)
+	return private.Of(a).HoldForAttempt(ctx, isDelivery, func(ctx context.Context) error {
+		// The agent's own table of keys also releases keys that are not in use, so a job must count there too. A
+		// delivery does not count, or a sender whose receiver finds no room would never make that room.
+		if !isDelivery {
+			r.keys.Enter(a.Identity)
+			defer r.keys.Leave(a.Identity)
+		}
 		r.keys.ObserveAlarm(a)
 		return work(ctx)
 	})
@@ -120,12 +134,7 @@ func (k linkedKey) Amend(ctx context.Context, amendments []jobs.Amendment) error
 	return err
 }
 
-func (k linkedKey) Move(wakeAt time.Time) {
-	a := k.activation
-	// If this call fails, the alarm that every stored entry has still wakes the key, a few seconds later.
-	_ = k.run.setAlarm(a.Context(), a.Identity, a.Epoch, wakeAt)
-	a.Stop()
-}
+func (k linkedKey) Move(wakeAt time.Time) { private.Of(k.activation).MoveForJob(wakeAt) }
 
 // callJobs sends a call for an activation to the State that handles the jobs of its kind, and returns the
 // reply.

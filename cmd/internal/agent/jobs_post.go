@@ -9,6 +9,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/agent/link"
 	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -78,6 +79,7 @@ var errNoAck = errors.New("the State's reply has no ack")
 func (f *frontend) receive(ctx context.Context, a *lookupclient.Activation, d jobs.Delivery) (jobs.Ack, error) {
 	f.keys.Enter(a.Identity)
 	defer f.keys.Leave(a.Identity)
+	defer private.Of(a).BeginStoredWork()()
 	// While it handles the delivery, the State may call the agent for this key. ObserveAlarm lets that call
 	// find the activation.
 	f.keys.ObserveAlarm(a)

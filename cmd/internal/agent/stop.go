@@ -29,7 +29,6 @@ func (r *run) stopTogether() error {
 	// Until Serve (9.5s), keep serving the keys while the running work finishes. New requests without a key
 	// go to other agents, because a long one would delay the exit, and so all keys.
 	r.proxy.stopping.Store(true)
-	r.cordon()
 	r.finishJobs(r.plan.Serve)
 	drainBegan := r.drain(r.plan.Serve, func(*service.Request) bool { return true })
 	r.finishCreations(r.plan.Serve)
@@ -54,7 +53,6 @@ func (r *run) stopKeyByKey() error {
 	r.stopBegan = r.linger.leaveStart()
 
 	// Until Serve (9.5s), keep serving the keys while jobs finish, and while a running request may be a poll.
-	r.cordon()
 	r.finishJobs(r.plan.Serve)
 	drainBegan := r.drain(r.plan.Serve, mayBePoll)
 	r.finishCreations(r.plan.Serve)

@@ -50,13 +50,24 @@ func (r *run) cordon() {
 // has no key completes its Leave immediately, and the new key could then not be placed on it.
 func (r *run) mayCordon() bool { return r.keys.Counts().Creations == 0 }
 
-// finishJobs lets no further job start, and waits until the running jobs have ended. Stopping their keys
-// would abort them.
+// finishJobs cordons the member, lets no further job start, and waits until the running jobs have ended.
+// Stopping their keys would abort them.
+//
+// A key with a waiting job moves to another agent, but only behind the cordon. A request that may create a key
+// delays the cordon, so finishJobs tries again after each change.
 func (r *run) finishJobs(by time.Duration) {
-	select {
-	case <-r.jobs.runner.Drain():
-	case <-time.After(r.until(by)):
-	case <-r.service.Retired.Done(): // the service is unfit to serve, so its keys should move now
+	defer r.jobs.setOverdue()
+	idle, timeout := r.jobs.runner.Drain(), time.After(r.until(by))
+	for {
+		r.cordon()
+		select {
+		case <-r.keys.Changed():
+			continue
+		case <-idle:
+		case <-timeout:
+		case <-r.service.Retired.Done(): // the service is unfit to serve, so its keys should move now
+		}
+		return
 	}
 }
 

@@ -84,7 +84,10 @@ func (o *outbox) take(clock func() time.Duration) (batch []*apiv1.AlarmReport) {
 		r.sentAt = clock()
 		o.sent[r.nonce] = r
 		held := &apiv1.Held{Kind: r.key.Kind, Key: r.key.Key, Epoch: uint64(r.key.Epoch), Nonce: r.nonce}
-		batch = append(batch, &apiv1.AlarmReport{Type: r.kind, Held: held, AtMs: r.atMs, Version: r.version, Failure: r.failure})
+		batch = append(batch, &apiv1.AlarmReport{
+			Type: r.kind, Held: held, AtMs: r.atMs, Version: r.version, Failure: r.failure,
+			ForStoredWork: r.set != nil && r.set.IsForStoredWork,
+		})
 	}
 	return batch
 }

@@ -39,6 +39,8 @@ type Set struct {
 	Bound *Bound // of the activation
 	// Ends, if not zero, makes this a request to end the alarm with that version. AtMs is then zero.
 	Ends uint64
+	// IsForStoredWork lets the alarm use the leader's reserve: see [apiv1.AlarmReport].
+	IsForStoredWork bool
 	// Outcome receives the leader's response. It must have room for that.
 	Outcome chan *apiv1.AlarmOutcome
 

@@ -87,7 +87,7 @@ func TestAlarms_ListAndClear(t *testing.T) {
 	})
 }
 
-// withAlarmStream runs f with a member that owns cart/1 and cart/2. report sends one report for a
+// withAlarmStream runs f with a member that owns cart/1 to cart/3. report sends one report for a
 // cart, and checks the reason in its outcome. A report without an epoch gets that of the placement.
 func withAlarmStream(t *testing.T, level uint32, f func(c *raftnodetest.Cluster, report func(*apiv1.AlarmReport, apiv1.Reason))) {
 	configure := func(c *raftnode.Config) { c.AlarmsMax, c.Seams.FeatureLevel = 1, level }
@@ -102,7 +102,7 @@ func withAlarmStream(t *testing.T, level uint32, f func(c *raftnodetest.Cluster,
 		member := &apiv1.Member{Name: "m1", Address: "m1:1", Kinds: []string{"cart", "room"}}
 		exchange(&apiv1.FromMember{Message: &apiv1.FromMember_Join{Join: &apiv1.Join{Member: member, AlarmKinds: []string{"cart"}}}})
 		epochs := map[string]uint64{}
-		for _, key := range []string{"1", "2"} {
+		for _, key := range []string{"1", "2", "3"} {
 			epochs[key] = nodetest.Must(apiv1.NewPlacementsClient(conn).Place(ctx, &apiv1.PlaceRequest{Kind: "cart", Key: key})).Placement.Epoch
 		}
 		f(c, func(r *apiv1.AlarmReport, want apiv1.Reason) {
@@ -115,6 +115,19 @@ func withAlarmStream(t *testing.T, level uint32, f func(c *raftnodetest.Cluster,
 				t.Errorf("%v: got %v, want reason %q", r, got, want)
 			}
 		})
+	})
+}
+
+func TestAlarms_StoredWorkHasReserve(t *testing.T) {
+	withAlarmStream(t, fsm.AlarmLevel, func(_ *raftnodetest.Cluster, report func(*apiv1.AlarmReport, apiv1.Reason)) {
+		set := func(key string, isForStoredWork bool) *apiv1.AlarmReport {
+			held := &apiv1.Held{Kind: "cart", Key: key}
+			return &apiv1.AlarmReport{Type: apiv1.AlarmReport_SET, Held: held, AtMs: 1_800_000_000_000, ForStoredWork: isForStoredWork}
+		}
+		report(set("1", false), "")
+		report(set("2", false), apiv1.ReasonLimitReached)
+		report(set("2", true), "")
+		report(set("3", true), apiv1.ReasonLimitReached)
 	})
 }
 

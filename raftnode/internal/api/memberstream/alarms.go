@@ -118,7 +118,7 @@ func (h *alarmHandler) commandFor(r *apiv1.AlarmReport) (command fsm.Body, err e
 	}
 	switch r.GetType() {
 	case apiv1.AlarmReport_SET:
-		command = &fsm.SetAlarm{AlarmOwner: owner, Due: uint64(r.AtMs), Limit: uint64(h.server.Backend.Self().AlarmsMax)}
+		command = &fsm.SetAlarm{AlarmOwner: owner, Due: uint64(r.AtMs), Limit: h.limitFor(r)}
 	case apiv1.AlarmReport_END:
 		command = &fsm.EndAlarm{AlarmOwner: owner, Next: uint64(r.AtMs), Version: placement.Epoch(r.Version)}
 	case apiv1.AlarmReport_FAIL:
@@ -133,6 +133,18 @@ func (h *alarmHandler) commandFor(r *apiv1.AlarmReport) (command fsm.Body, err e
 		return nil, apimsg.Invalid("%v", err)
 	}
 	return command, nil
+}
+
+// limitFor returns the number of alarms at which a SET may not create another.
+//
+// A key keeps its alarm until its messages have arrived, and their receiver needs an alarm to reply. If the senders
+// could take all alarms, none would ever be freed. So work that is already stored may exceed the limit by a tenth.
+func (h *alarmHandler) limitFor(r *apiv1.AlarmReport) uint64 {
+	limit := uint64(h.server.Backend.Self().AlarmsMax)
+	if r.GetForStoredWork() {
+		return limit + (limit+9)/10
+	}
+	return limit
 }
 
 // handleResults responds to reports whose commands were proposed.
