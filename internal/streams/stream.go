@@ -66,6 +66,9 @@ func (s *Stream) Read(p []byte) (int, error) {
 		return 0, s.describe("read", err)
 	}
 	n, err := s.raw.Read(p)
+	if n == 0 && s.session.broken.Err() != nil {
+		n, err = s.raw.Read(p) // the interrupt may have overtaken the last data
+	}
 	if n == 0 {
 		return 0, s.describe("read", s.explain(err))
 	}

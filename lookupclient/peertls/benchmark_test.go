@@ -58,7 +58,9 @@ func startForwarder(t testing.TB, transport *http.Transport, owner string) strin
 	proxy := &httpproxy.Proxy{
 		Transport: transport,
 		Rewrite:   func(out *http.Request) { out.URL.Scheme, out.URL.Host = "https", strings.TrimPrefix(owner, "https://") },
-		Fail:      func(w http.ResponseWriter, _ *http.Request, err error) { http.Error(w, err.Error(), http.StatusBadGateway) },
+		Fail: func(w http.ResponseWriter, _ *http.Request, err error) {
+			http.Error(w, err.Error(), http.StatusBadGateway)
+		},
 	}
 	url, _ := startServer(t, func(l net.Listener) net.Listener { return l }, proxy.ServeHTTP)
 	return strings.Replace(url, "https", "http", 1)

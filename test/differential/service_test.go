@@ -12,8 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/lookupclient/peertls"
 	"github.com/berth/berth/placement"
 )
 
@@ -67,6 +70,8 @@ type service struct {
 	timeout time.Duration // the ReadTimeout and WriteTimeout of the application's servers
 
 	secure bool // members use TLS between them, and therefore HTTP/2
+	// With a trust, members use berth's TLS between them, and therefore streams.
+	trust *peertls.Trust
 
 	bare, gateway string
 	owner, other  *member
@@ -101,10 +106,24 @@ var serverTLS, clientTLS = func() (_, _ *tls.Config) {
 	return server.TLS, &tls.Config{RootCAs: server.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs}
 }()
 
+// newTrust returns the trust of a member, with a new CA.
+func newTrust(t *testing.T) *peertls.Trust {
+	ca, _, err := mtls.OpenAuthority(t.TempDir())
+	check(t, err)
+	files, err := ca.IssueProfile("member", time.Hour, mtls.Profile{Role: role.Member})
+	check(t, err)
+	trust, err := peertls.Open(peertls.Config{TLS: files})
+	check(t, err)
+	return trust
+}
+
 func (s *service) newRouter(client *lookupclient.Client, member *lookupclient.Member) *httproute.Router {
 	router := &httproute.Router{Client: client, Member: member}
 	if s.secure {
 		router.Scheme, router.Transport = "https", httproute.NewTransport(clientTLS)
+	}
+	if s.trust != nil {
+		router.Scheme, router.Transport = "https", s.trust.Transport()
 	}
 	return router
 }
@@ -127,6 +146,9 @@ func (s *service) paths() []path {
 	if s.secure {
 		return []path{{name: "forwarder with TLS", address: s.other.address, relayed: true, forwarder: true, secure: true}}
 	}
+	if s.trust != nil {
+		return []path{{name: "forwarder with streams", address: s.other.address, relayed: true, forwarder: true}}
+	}
 	return []path{
 		{name: "owner", address: s.owner.address},
 		{name: "forwarder", address: s.other.address, relayed: true, forwarder: true},
@@ -141,7 +163,7 @@ func (s *service) startGateway(router *httproute.Router) string {
 }
 
 func (s *service) join(client *lookupclient.Client, role string) *member {
-	l, peers := listen(s.t), listen(s.t)
+	l, peers := listen(s.t), s.trust.Listener(listen(s.t))
 	if s.secure {
 		peers = tls.NewListener(peers, serverTLS)
 	}

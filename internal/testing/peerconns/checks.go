@@ -41,8 +41,9 @@ func (r *Relay) WantFewHandshakes(t *testing.T, send Send) {
 	r.serveBacklog(t, send, func() { time.Sleep(settleTime) })
 	r.connecting.Unlock()
 	time.Sleep(settleTime) // for dials that were only postponed
-	if opened := r.accepted.Load() - before; opened > requests/2 {
-		t.Errorf("a backlog of %d requests opened %d connections, want at most half as many", requests, opened)
+	// None is needed, but each stall of half a second adds one.
+	if opened := r.accepted.Load() - before; opened > 5 {
+		t.Errorf("a backlog of %d requests opened %d connections, want at most 5", requests, opened)
 	}
 }
 
