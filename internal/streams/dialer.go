@@ -33,8 +33,6 @@ type Dialer struct {
 	// Connect makes a TLS connection over a [Socket], and offers [Protocol]. It must have its own timeouts,
 	// and shorten them by waited, which is how long the peer has already been silent.
 	Connect func(ctx context.Context, address string, waited time.Duration) (net.Conn, error)
-	// ConnectMore replaces Connect for the further connections to a peer that has no streams.
-	ConnectMore func(ctx context.Context, network, address string) (net.Conn, error)
 	// A connection gets new streams only for ReuseMax, and only while FilesVersion returns the same number.
 	// Renewed certificates thus take effect without ending a stream.
 	ReuseMax     time.Duration
@@ -112,7 +110,7 @@ func (d *Dialer) hold(ctx context.Context, address string, waited time.Duration)
 		case c.err != nil:
 			return holding{}, c.err
 		case c.session == nil:
-			return holdingOf(d.ConnectMore(ctx, "tcp", address))
+			return holdingOf(d.Connect(ctx, address, 0))
 		case d.isUpToDate(c) && c.session.hold(streamsMax):
 			return holding{session: c.session, isNew: isNew}, nil
 		}

@@ -169,7 +169,6 @@ func newNetwork(t *testing.T) *network {
 	n.port.close = sync.OnceFunc(func() { close(n.port.closed) })
 	n.listener = Listen(n.port, n.serverFiles.Load)
 	n.dialer = &Dialer{Connect: n.connect, ReuseMax: time.Minute, FilesVersion: n.dialerFiles.Load}
-	n.dialer.ConnectMore = func(ctx context.Context, _, address string) (net.Conn, error) { return n.connect(ctx, address, 0) }
 	return n
 }
 

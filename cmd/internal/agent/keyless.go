@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/berth/berth/cmd/internal/agent/routes"
-	"github.com/berth/berth/internal/diallimit"
 	"github.com/berth/berth/internal/httpproxy"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
@@ -133,15 +132,10 @@ func (t anyCopyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 func (t anyCopyTransport) send(
 	req *http.Request, body io.ReadCloser, peer lookupclient.MemberInfo, attempt string,
 ) (_ *http.Response, conns []net.Conn, _ error) {
-	var demand diallimit.Demand
-	trace := &httptrace.ClientTrace{ // net/http calls these two on this goroutine
-		GetConn: func(string) { demand.OnGetConn() },
-		GotConn: func(info httptrace.GotConnInfo) {
-			demand.OnGotConn()
-			conns = append(conns, info.Conn)
-		},
+	trace := &httptrace.ClientTrace{ // net/http calls the hook on this goroutine
+		GotConn: func(info httptrace.GotConnInfo) { conns = append(conns, info.Conn) },
 	}
-	out := req.Clone(httptrace.WithClientTrace(demand.Attach(req.Context()), trace))
+	out := req.Clone(httptrace.WithClientTrace(req.Context(), trace))
 	out.URL.Host, out.Body = peer.Address, body
 	out.Header.Set(headerRoute, anyCopyPrefix+attempt)
 	resp, err := t.forward(out, peer.Incarnation)
