@@ -6,7 +6,7 @@ import (
 )
 
 // queueBytesMax is how far from the front of the queue a stream's last write may be when it writes again.
-const queueBytesMax = 32 << 10
+const queueBytesMax = 64 << 10
 
 // queue counts the data in yamux's queue of outgoing frames. That queue is first in, first out, and one large
 // transfer could fill it with a megabyte. So a stream waits until its previous write is near the front, and

@@ -10,7 +10,7 @@ import (
 const socketBufferBytes = 64 << 10
 
 // socket is the connection below TLS. crypto/tls makes a system call for each record. On a shared connection,
-// socket joins those calls, which pays for the extra work of the streams.
+// socket joins those calls, so that the requests of a backlog share them.
 type socket struct {
 	net.Conn
 	reader *bufio.Reader // nil unless the connection is shared

@@ -9,7 +9,7 @@ import (
 )
 
 // unsentBytesMax is how much data may wait in the kernel, apart from the data that is on its way.
-const unsentBytesMax = 32 << 10
+const unsentBytesMax = 64 << 10
 
 // limitUnsent keeps the kernel from queueing megabytes of a large transfer ahead of small requests.
 func limitUnsent(conn *net.TCPConn) {
