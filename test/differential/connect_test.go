@@ -102,6 +102,8 @@ func testConnect(t *testing.T, s *service, paths []path) {
 	// A gateway does not know which protocols the owners serve, so it needs a transport for HTTP/2.
 	http2Paths := slices.Clone(paths)
 	http2Paths[2].address = s.startGateway(&httproute.Router{Client: s.other.router.Client, Transport: http2})
+	// berth's TLS carries HTTP/1.1, with or without streams.
+	http2Paths = slices.DeleteFunc(http2Paths, func(p path) bool { return p.name == pathWithStreams })
 	protocols := map[string]connect.ClientOption{"connect": connect.WithSendGzip(), "grpc": connect.WithGRPC(), "grpc-web": connect.WithGRPCWeb()}
 	for _, site := range sites() {
 		if site.buffered || site.name == "echo" { // its Gzip and Decompress conflict with connect-go's own

@@ -63,6 +63,8 @@ type path struct {
 	secure        bool
 }
 
+const pathWithStreams = "forwarder with streams"
+
 // service is the application with its routers: two members and a gateway.
 type service struct {
 	t       *testing.T
@@ -147,7 +149,7 @@ func (s *service) paths() []path {
 		return []path{{name: "forwarder with TLS", address: s.other.address, relayed: true, forwarder: true, secure: true}}
 	}
 	if s.trust != nil {
-		return []path{{name: "forwarder with streams", address: s.other.address, relayed: true, forwarder: true}}
+		return []path{{name: pathWithStreams, address: s.other.address, relayed: true, forwarder: true}}
 	}
 	return []path{
 		{name: "owner", address: s.owner.address},
