@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: bench bench-agent bench-app bench-state bench-jobs bench-wide bench-alarms bench-events bench10m churn peers bench-fleet bench-incidents growth
+.PHONY: bench bench-agent bench-app bench-burst bench-state bench-jobs bench-wide bench-alarms bench-events bench10m churn peers bench-fleet bench-incidents growth
 
 bench: ## Benchmarks: run all benchmarks
 	$(GO) test -run '^$$' -bench . -timeout 60m ./...
@@ -14,13 +14,18 @@ bench-app: databases ## Benchmarks: compare an application on berth with statele
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench App -benchtime 9x -timeout 1h ./bench
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'Events|Rollout' -benchtime 1x -timeout 1h ./bench
 
-bench-state: statetools ## Benchmarks: compare Express and FastAPI on berth-state with stateless services: about twelve minutes, Linux
-	@$(INSTALL) balancers uvloop
-	$(GO) -C $(DRIVERS) test -run '^$$' -bench State -benchtime 3x -timeout 1h ./state/bench
+bench-burst: statetools ## Benchmarks: measure how services in Go, Express and FastAPI recover from a burst: about 20 minutes, root, Linux; ARGS passes flags
+	@$(INSTALL) uvloop
+	$(GO) -C $(DRIVERS) test -p 1 -run '^$$' -bench Burst -benchtime 1x -timeout 1h ./bench ./state/bench $(ARGS)
 
-bench-jobs: statetools $(GRAPHILE)/node_modules/.package-lock.json ## Benchmarks: measure jobs and messages in three languages, and compare with graphile-worker and River: about five minutes, Linux; RUN=language/service/row selects rows, and ARGS passes flags
+bench-state: statetools ## Benchmarks: compare Express and FastAPI on berth-state with stateless services: about 15 minutes, Linux
+	@$(INSTALL) balancers uvloop
+	$(GO) -C $(DRIVERS) test -run '^$$' -bench State -benchtime 5x -timeout 1h ./state/bench
+
+bench-jobs: statetools $(GRAPHILE)/node_modules/.package-lock.json ## Benchmarks: measure jobs and messages in three languages, and compare with graphile-worker, River and the last release: about 20 minutes, Linux; RUN=language/service/row selects rows, and ARGS passes flags
 	@$(INSTALL) uvloop
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'Jobs/$(RUN)' -benchtime 1x -timeout 30m ./state/bench -for 5s $(ARGS)
+	$(GO) -C $(DRIVERS) test -run '^$$' -bench '(WorkRates|FanOut)/$(RUN)' -benchtime 5x -timeout 30m ./state/bench -for 3s $(ARGS)
 
 bench-wide: statetools ## Benchmarks: time each feature through each interface, beside its floor: about seven minutes, Linux; ROWS=REGEXP selects rows
 	@$(INSTALL) nginx

@@ -19,16 +19,17 @@ func TestHandOver_KeepsUnsavedState(t *testing.T) {
 	d := newSite(t, fastSyncs, time.Minute).deploy(t, variant{name: "memory", argument: "memory", strategy: "balanced"})
 	_, err := sqlstate.Open[int](t.Context(), d.site.db) // the query for the stored counts needs its table
 	d.lab.Must(err)
-	l := newOpenLoop(d, rate, keys)
-	l.activateAll()
+	l := newOpenLoop(d, keys)
+	l.Rate = rate
+	l.ActivateAll()
 	time.Sleep(time.Second) // two requests that are a second apart make a key busy
-	l.activateAll()
-	if stored := d.storedWrites(l.prefix); stored > 0 {
+	l.ActivateAll()
+	if stored := d.storedWrites(l.Prefix); stored > 0 {
 		t.Fatalf("got %d stored writes before the rollout, want none", stored)
 	}
 
-	timeline := l.through(event{run: func(l *openLoop) { l.replaceInTurn(0) }, recoveryMax: time.Nanosecond})
-	if failures := merge(timeline.seconds).failures; len(failures) > 0 {
+	timeline := l.Through(func() { l.replaceInTurn(0) }, 0)
+	if failures := timeline.Failures(); len(failures) > 0 {
 		t.Errorf("got the failures %v, want none", failures)
 	}
 	var moved int
@@ -43,5 +44,5 @@ func TestHandOver_KeepsUnsavedState(t *testing.T) {
 		t.Error("want at least one")
 	}
 	d.stop()
-	l.checkStored(t)
+	l.CheckStored(t)
 }

@@ -3,7 +3,6 @@
 package bench
 
 import (
-	"database/sql"
 	"flag"
 	"log"
 	"os/exec"
@@ -14,17 +13,14 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/jackc/pgx/v5/stdlib"
-
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/internal/testing/slowdisk"
 )
 
 var (
-	role  = flag.String("role", "", "set by package slowdisk for its own process")
-	lease = flag.Duration("lease", 30*time.Second, "the members' lease")
-	// The variants that are not for production still reach each other without TLS.
-	usesTLS = flag.Bool("tls", true, "use TLS for the cluster, and between the processes of production and between agents")
+	role    = flag.String("role", "", "set by package slowdisk for its own process")
+	lease   = flag.Duration("lease", 30*time.Second, "the members' lease")
+	usesTLS = flag.Bool("tls", true, "use TLS for the cluster, and between the processes on berth")
 )
 
 func TestMain(m *testing.M) {
@@ -36,10 +32,6 @@ func TestMain(m *testing.M) {
 	}
 }
 
-const statelessSchema = `
-	CREATE TABLE documents (identity text COLLATE "C" PRIMARY KEY, value text);
-	CREATE TABLE counts (identity text COLLATE "C" PRIMARY KEY, count bigint, items text)`
-
 type syncSpeed int
 
 const (
@@ -47,16 +39,20 @@ const (
 	slowSyncs
 )
 
-// site is what all services share: PostgreSQL and berth's servers.
+// site is what all services share: a database and berth's servers.
 type site struct {
-	database string
-	db       *sql.DB
+	database
 	servers  []string
 	tlsFlags []string        // for all processes of berth; nil without TLS
 	programs map[bool]string // the paths of the application, by whether it has the last release's library
 }
 
+// newSite returns a site with PostgreSQL.
 func newSite(b testing.TB, speed syncSpeed, lease time.Duration) *site {
+	return newSiteWith(b, startPostgres, speed, lease)
+}
+
+func newSiteWith(b testing.TB, startDatabase func(*proctest.Lab) database, speed syncSpeed, lease time.Duration) *site {
 	s := &site{}
 	s.build(b) // first, because the builds need no slow disk
 	if speed == slowSyncs {
@@ -67,8 +63,8 @@ func newSite(b testing.TB, speed syncSpeed, lease time.Duration) *site {
 		}
 		b.Cleanup(func() { _ = delayer.Kill() })
 	}
-	s.database = proctest.StartPostgres(b, "fsync=on", "max_connections=900")
 	lab := proctest.New(b)
+	s.database = startDatabase(lab)
 	if *usesTLS {
 		s.tlsFlags = lab.IssueForAll()
 	}
@@ -76,13 +72,6 @@ func newSite(b testing.TB, speed syncSpeed, lease time.Duration) *site {
 		lab.Must(server.StartOnThisThread())
 	}
 	s.servers = lab.Servers
-
-	db, err := sql.Open("pgx", s.database)
-	lab.Must(err)
-	b.Cleanup(func() { _ = db.Close() })
-	_, err = db.Exec(statelessSchema)
-	lab.Must(err)
-	s.db = db
 	return s
 }
 

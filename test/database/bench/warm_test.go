@@ -4,54 +4,58 @@ package bench
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/test/database/internal/openloop"
+	"github.com/berth/berth/test/database/internal/paired"
 )
 
 // This file measures the rates on active keys, in closed loops.
 
 // compareWarmRates reports the medians of paired ratios: to the last release, and with TLS to without.
 func compareWarmRates(b *testing.B, s *site) {
-	released := releasedProduction
-	releasedPlain := variant{name: "released-plain", argument: "production", isReleased: true, hasNoTLS: true}
-	plain := variant{name: "plain", argument: "production", hasNoTLS: true}
+	releasedPlain := variant{name: "released-plain", argument: "update", isReleased: true, hasNoTLS: true}
+	plain := variant{name: "plain", argument: "update", hasNoTLS: true}
 	var all []*measurement
-	for _, v := range []variant{production, plain, released, releasedPlain} {
+	for _, v := range []variant{berthUpdate, plain, released, releasedPlain} {
 		all = append(all, newMeasurement(b, s.deployFleet(b, v, rolloutProcesses), warmKeys))
 	}
 	ratios := map[string][]float64{}
-	for range 2**rounds - 1 {
+	for range 2**openloop.Rounds - 1 {
 		rates := map[variant]float64{}
-		for _, m := range shuffled(all...) {
+		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+		for _, m := range all {
 			rates[m.service.variant] = m.rate(b, 2**roundLength)
 		}
 		fmt.Printf("with and without TLS: %.0f/s and %.0f/s; last release: %.0f/s and %.0f/s\n",
-			rates[production], rates[plain], rates[released], rates[releasedPlain])
-		for _, pair := range [][2]variant{{production, released}, {plain, releasedPlain}, {production, plain}} {
+			rates[berthUpdate], rates[plain], rates[released], rates[releasedPlain])
+		for _, pair := range [][2]variant{{berthUpdate, released}, {plain, releasedPlain}, {berthUpdate, plain}} {
 			name := pair[0].name + "/" + pair[1].name
 			ratios[name] = append(ratios[name], rates[pair[0]]/rates[pair[1]])
 		}
 	}
 	b.ReportMetric(0, "ns/op")
 	for name, list := range ratios {
-		b.ReportMetric(median(list), name)
+		b.ReportMetric(paired.Median(list), name)
 	}
 }
 
 // compareLingers reports the rate of one key while its owner lingers, as a share of the rate just before.
 func compareLingers(b *testing.B, s *site) {
-	for _, v := range []variant{production, behindAgents} {
+	for _, v := range []variant{berthUpdate, behindAgents} {
 		var shares []float64
-		for round := range *rounds {
+		for round := range *openloop.Rounds {
 			lingering := v
 			lingering.name, lingering.linger = fmt.Sprint(v.name, "-linger-", round), time.Hour
 			before, during := measureLinger(b, s.deployFleet(b, lingering, 1))
 			fmt.Printf("%s: %.0f/s before the linger, %.0f/s during it\n", v.name, before, during)
 			shares = append(shares, during/before)
 		}
-		b.ReportMetric(median(shares), v.name+"-during/before")
+		b.ReportMetric(paired.Median(shares), v.name+"-during/before")
 	}
 	b.ReportMetric(0, "ns/op")
 }

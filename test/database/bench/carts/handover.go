@@ -7,14 +7,12 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/service"
 )
 
 // serveFromMemory counts in memory, and stores a count only when its activation stops.
 func serveFromMemory(p process) error {
 	p.db.SetMaxOpenConns(16)
-	s := &service.Service{Listen: p.address, ShutdownDelay: *delay}
-	s.Client = p.clientConfig()
+	s := p.newService()
 	s.Member.HandOver = 10 * time.Second // a kind with a Deactivate has none by default
 	s.Host(*kind, lookupclient.Kind{
 		Serial: true,

@@ -18,11 +18,13 @@ import (
 	"strconv"
 	"time"
 
+	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 )
 
 var (
 	kind     = flag.String("kind", "cart", "kind of the identities")
+	driver   = flag.String("driver", "pgx", "driver of the database: pgx or mysql")
 	runDir   = flag.String("run-dir", "", "run directory of the member")
 	admin    = flag.String("admin", "", "address of a member's /readyz")
 	delay    = flag.Duration("delay", time.Second, "a member's ShutdownDelay, which has no default on loopback")
@@ -36,9 +38,9 @@ var (
 
 // process is what a variant gets from the command line.
 type process struct {
-	address, database string
-	servers           []string
-	db                *sql.DB
+	address string
+	servers []string
+	db      *sql.DB
 }
 
 var variants = map[string]func(process) error{
@@ -47,7 +49,6 @@ var variants = map[string]func(process) error{
 	"update":        serveUpdate,
 	"batch":         serveBatch,
 	"once":          serveOnce,
-	"production":    serveProduction,
 	"hints":         serveWithHints,
 	"memory":        serveFromMemory,
 }
@@ -64,7 +65,7 @@ func run() error {
 	if serve == nil || flag.NArg() < 3 {
 		return fmt.Errorf("invalid arguments %q: must be a variant, an address and a database", flag.Args())
 	}
-	db, err := sql.Open("pgx", flag.Arg(2))
+	db, err := sql.Open(*driver, flag.Arg(2))
 	if err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func run() error {
 		}
 		defer pprof.StopCPUProfile()
 	}
-	return serve(process{address: flag.Arg(1), database: flag.Arg(2), servers: flag.Args()[3:], db: db})
+	return serve(process{address: flag.Arg(1), servers: flag.Args()[3:], db: db})
 }
 
 type item struct {

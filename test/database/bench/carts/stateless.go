@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 	"os/signal"
+	"strings"
 	"syscall"
 )
 
@@ -36,6 +37,16 @@ func serveStateless(p process, read, update statelessHandler) error {
 	}
 }
 
+var questionMarks = strings.NewReplacer("$1", "?", "$2", "?")
+
+// forDriver translates a statement of PostgreSQL, whose parameters must be in order.
+func forDriver(statement string) string {
+	if *driver == "mysql" {
+		return questionMarks.Replace(statement)
+	}
+	return statement
+}
+
 func scanDocument(row *sql.Row) (c cart, err error) {
 	var text []byte
 	if err := row.Scan(&text); err != nil {
@@ -46,7 +57,7 @@ func scanDocument(row *sql.Row) (c cart, err error) {
 }
 
 func readDocument(db *sql.DB, identity string, _ *http.Request) (cart, error) {
-	return scanDocument(db.QueryRow("SELECT value FROM documents WHERE identity = $1", identity))
+	return scanDocument(db.QueryRow(forDriver("SELECT value FROM documents WHERE identity = $1"), identity))
 }
 
 func updateDocument(db *sql.DB, identity string, r *http.Request) (cart, error) {
@@ -55,16 +66,16 @@ func updateDocument(db *sql.DB, identity string, r *http.Request) (cart, error) 
 		return cart{}, err
 	}
 	defer tx.Rollback()
-	statement := "UPDATE documents SET value = $2 WHERE identity = $1"
-	c, err := scanDocument(tx.QueryRow("SELECT value FROM documents WHERE identity = $1 FOR UPDATE", identity))
+	statement := "UPDATE documents SET value = $1 WHERE identity = $2"
+	c, err := scanDocument(tx.QueryRow(forDriver("SELECT value FROM documents WHERE identity = $1 FOR UPDATE"), identity))
 	if errors.Is(err, sql.ErrNoRows) {
-		statement = "INSERT INTO documents VALUES ($1, $2)"
+		statement = "INSERT INTO documents (value, identity) VALUES ($1, $2)"
 	} else if err != nil {
 		return c, err
 	}
 	c.change(r)
 	text, _ := json.Marshal(c) // it has only strings and numbers
-	if _, err := tx.Exec(statement, identity, string(text)); err != nil {
+	if _, err := tx.Exec(forDriver(statement), string(text), identity); err != nil {
 		return c, err
 	}
 	return c, tx.Commit()

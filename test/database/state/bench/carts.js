@@ -1,4 +1,4 @@
-// Usage: node carts.js berth|no-groups|row-lock PORT URL
+// Usage: node carts.js berth|hints|row-lock PORT URL
 //
 // A write adds one to the count of a cart. carts.py is the same service in FastAPI.
 import express from "express";
@@ -11,7 +11,7 @@ const initial = { count: 0, items: Array.from({ length: 5 }, (_, n) => ({ name: 
 const app = express().set("etag", false);
 
 if (storage !== "row-lock") {
-  const carts = await State.open(pool, `express-${storage}`, initial, { groupCommit: storage === "berth" });
+  const carts = await State.open(pool, `express-${storage}`, initial);
   app.get("/carts/:key", async (req, res) => res.json(await carts.get(req.headers)));
   app.post("/carts/:key", async (req, res) => res.json(await carts.update(req.headers, (cart) => { cart.count += 1; })));
 } else {

@@ -1,4 +1,4 @@
-"""Usage: python3 carts.py berth|no-groups|row-lock PORT URL
+"""Usage: python3 carts.py berth|hints|row-lock PORT URL
 
 A write adds one to the count of a cart. carts.js is the same service in Express.
 """
@@ -22,9 +22,7 @@ app = FastAPI()
 async def start() -> None:
     app.state.pool = await asyncpg.create_pool(url, min_size=16, max_size=16)
     if storage != "row-lock":
-        app.state.carts = await AsyncState.open(
-            app.state.pool, f"fastapi-{storage}", INITIAL, group_commit=storage == "berth"
-        )
+        app.state.carts = await AsyncState.open(app.state.pool, f"fastapi-{storage}", INITIAL)
 
 
 @app.get("/carts/{key}")

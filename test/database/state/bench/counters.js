@@ -17,7 +17,7 @@ const microseconds = () => Math.round((performance.timeOrigin + performance.now(
 const finish = (counter) => { counter.done += 1; };
 
 const counters = await State.open(pool, "counter", { count: 0, done: 0 }, {
-  groupCommit: true,
+  groupCommit: true, // the last release shares statements only with this option
   jobs: {
     async finish({ args }) {
       if (args) console.log(`started ${args} ${microseconds()}`);
@@ -29,11 +29,14 @@ const counters = await State.open(pool, "counter", { count: 0, done: 0 }, {
 
 const app = express().set("etag", false);
 app.post("/counters/:key", async (req, res) => {
-  const { work, to, sample } = /** @type {Record<string, string>} */ (req.query);
+  const { work, to, n, sample } = /** @type {Record<string, string>} */ (req.query);
   await counters.update(req.headers, (counter, key) => {
     counter.count += 1;
     if (work === "job") key.schedule("finish", { args: sample ?? "" });
     if (work === "message") key.send("counter", to, "finish", "");
+    if (work === "fan-out") {
+      for (let i = 0; i < Number(n); i++) key.send("counter", `${to}${i}`, "finish", "");
+    }
     if (work === "waiting") {
       for (let i = 0; i < WAITING_JOBS; i++) key.schedule("finish", { id: String(i), at: Date.now() + DAY_MS, args: "" });
     }

@@ -40,6 +40,7 @@ async def start() -> None:
     pool = await asyncpg.create_pool(url, min_size=16, max_size=16)
     options: dict[str, Any] = {"jobs": {"finish": run_job}, "messages": {"finish": finish}}
     initial = {"count": 0, "done": 0}
+    # The last release shares statements only with this option.
     app.state.counters = await AsyncState.open(
         pool, "counter", initial, group_commit=True, **options
     )
@@ -55,6 +56,9 @@ async def add(request: Request) -> JSONResponse:
             key.schedule("finish", args=query.get("sample", ""))
         elif query["work"] == "message":
             key.send("counter", query["to"], "finish", "")
+        elif query["work"] == "fan-out":
+            for i in range(int(query["n"])):
+                key.send("counter", f"{query['to']}{i}", "finish", "")
         elif query["work"] == "waiting":
             for i in range(WAITING_JOBS):
                 key.schedule("finish", id=str(i), at=time.time() + DAY_SECONDS, args="")

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -24,22 +23,23 @@ var plainPeers = flag.Bool("plain-peers", false, "graphile-worker and River serv
 //	work=update             nothing
 //	work=job[&sample=ID]    it schedules a job, which logs "started ID TIME" if it has an ID
 //	work=message&to=KEY     it sends a message
+//	work=fan-out&to=P&n=N   it sends a message to each of N keys, whose names are P and a number
 //	work=waiting            it schedules 1,000 jobs for the next day
 //
 // A job or a message adds one to its key's "done". A peer's request always has a job.
 type language struct {
-	name     string
-	program  []string // behind an agent; nil for Go
-	peerName string
-	peer     func(b *testing.B) []string
+	name          string
+	runtime, file string // of a service behind an agent; empty for Go
+	peerName      string
+	peer          func(b *testing.B) []string
 }
 
 var languages = []language{
-	{"node", []string{"node", proctest.RepoPath("test/database/state/bench/counters.js")}, "graphile", func(*testing.B) []string {
+	{"node", "node", "counters.js", "graphile", func(*testing.B) []string {
 		return []string{"env", "NODE_ENV=production", "node", proctest.RepoPath("test/peers/graphile/counters.js")}
 	}},
-	{"python", []string{"/usr/bin/python3", proctest.RepoPath("test/database/state/bench/counters.py")}, "", nil},
-	{"go", nil, "river", func(b *testing.B) []string { return []string{build(b, "test/peers/river")} }},
+	{"python", "/usr/bin/python3", "counters.py", "", nil},
+	{"go", "", "", "river", func(b *testing.B) []string { return []string{build(b, "river", "test/peers/river", ".")} }},
 }
 
 // peerTunings are the two sets of options that each peer has. The faster one counts.
@@ -59,7 +59,7 @@ func BenchmarkJobs(b *testing.B) {
 					})
 				}
 			}
-			b.Run("berth", func(b *testing.B) { startCounters(b, lang).runRows(b, peerRate) })
+			b.Run("berth", func(b *testing.B) { newSite(b).startCounters(b, lang).runRows(b, peerRate) })
 		})
 	}
 }
@@ -91,26 +91,23 @@ func (c *counters) runRows(b *testing.B, peerRate float64) {
 	row("full-message", fullLoad("message"), "full-update")
 }
 
-// build returns the path of a Go program.
-func build(b *testing.B, dir string) string {
-	path := proctest.RepoPath(".ci/cache/bench/" + strings.ReplaceAll(dir, "/", "-"))
-	if out, err := exec.Command("go", "-C", proctest.RepoPath(dir), "build", "-buildvcs=false", "-o", path, ".").CombinedOutput(); err != nil {
-		b.Fatalf("go build %s: %v\n%s", dir, err, out)
-	}
-	return path
-}
-
 // startCounters starts the instances on berth, with TLS between them and to the servers.
-func startCounters(b *testing.B, lang language) *counters {
-	c := &counters{site: newSite(b), client: client}
+func (s *site) startCounters(b *testing.B, lang language) *counters {
+	c := &counters{site: s, client: client}
 	c.doneQuery = `SELECT coalesce(sum(substring(value FROM '"done": ?(\d+)')::bigint), 0) FROM berth_state WHERE identity LIKE 'counter/' || $1 || '%'`
 	l, tlsFlags := c.lab, c.issue("counter", "--role=member")
+	var goProgram string
+	if lang.runtime == "" {
+		goProgram = build(b, "counters-"+s.name, s.source+"/test/database", proctest.RepoPath("test/database/state/bench/counters/main.go"))
+	}
 	for i := range instances {
 		var a *proctest.Agent
-		if name := fmt.Sprint("counter-", i); lang.program == nil {
-			a = c.newGoInstance(name, build(b, "test/database/state/bench/counters"))
+		if name := fmt.Sprint("counter-", i); goProgram != "" {
+			a = c.newGoInstance(name, goProgram)
 		} else {
-			service := func(port string) []string { return slices.Concat(withLibraries(), lang.program, []string{port, c.url}) }
+			service := func(port string) []string {
+				return append(withLibraries(s.source), lang.runtime, s.services+"/"+lang.file, port, c.url)
+			}
 			a = l.NewAgent(name, service, append(tlsFlags, "--route=counter=/counters/{key}", "--peer-listen", l.Address())...)
 		}
 		a.Start()

@@ -69,9 +69,13 @@ type jobRun struct {
 	isBlocked atomic.Bool  // by the backlog
 }
 
+func (c *counters) newRun(b *testing.B, load jobLoad) *jobRun {
+	return &jobRun{counters: c, jobLoad: load, b: b, prefix: fmt.Sprint(rand.Uint32(), "-")}
+}
+
 // measure reports and returns the outcome of a load. Its time lasts until all work has finished.
 func (c *counters) measure(b *testing.B, load jobLoad) outcome {
-	r := &jobRun{counters: c, jobLoad: load, b: b, prefix: fmt.Sprint(rand.Int(), "-")}
+	r := c.newRun(b, load)
 	r.warmUp()
 
 	before, cpuBefore, begin := r.requests.Load(), c.cpuTime(), time.Now()
@@ -79,7 +83,7 @@ func (c *counters) measure(b *testing.B, load jobLoad) outcome {
 		r.sendFor(*roundLength)
 	}
 	took, requests := time.Since(begin), r.requests.Load()-before
-	busy := c.cpuTime() - cpuBefore - time.Duration(c.idleShare*float64(took))
+	busy := c.busyTimeSince(cpuBefore, begin)
 	got := outcome{rate: float64(requests) / took.Seconds(), cpu: busy / time.Duration(max(requests, 1))}
 
 	b.ReportMetric(0, "ns/op")
@@ -89,6 +93,11 @@ func (c *counters) measure(b *testing.B, load jobLoad) outcome {
 		b.ReportMetric(delays[len(delays)/2].Seconds()*1000, "median-start-ms")
 	}
 	return got
+}
+
+// busyTimeSince returns the CPU time since an earlier reading, less what idle processes would have used.
+func (c *counters) busyTimeSince(cpuBefore time.Duration, begin time.Time) time.Duration {
+	return c.cpuTime() - cpuBefore - time.Duration(c.idleShare*float64(time.Since(begin)))
 }
 
 func (r *jobRun) warmUp() {

@@ -40,26 +40,35 @@ type site struct {
 	db  *sql.DB
 	url string
 
-	diskPID int // of the process that delays the syncs
+	version
+	diskPID int             // of the process that delays the syncs
+	isWarm  map[string]bool // by the address of an instance that has had a load
 }
 
-func newSite(b *testing.B) *site {
-	l := proctest.New(b)
-	s := &site{lab: l}
-	servers := l.NewServers(3, "--member-ttl=30s")
-	for _, server := range servers {
-		server.Cmd.Args = append(server.Cmd.Args, s.issue(server.Name, "--host=127.0.0.1")...)
-	}
+func newSite(b *testing.B) *site { return startSite(b, current(b), slowDownDisk(b)) }
 
+// slowDownDisk delays the syncs of the sites that the calling goroutine starts. It returns the ID of the
+// process that does so.
+func slowDownDisk(b *testing.B) (pid int) {
 	runtime.LockOSThread() // for ever, because only this thread's children get the slow disk
-	if !*ownDisk {
-		delayer, err := slowdisk.Start()
-		l.Must(err)
-		b.Cleanup(func() { _ = delayer.Kill() })
-		s.diskPID = delayer.PID()
+	if *ownDisk {
+		return 0
 	}
+	delayer, err := slowdisk.Start()
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { _ = delayer.Kill() })
+	return delayer.PID()
+}
+
+func startSite(b *testing.B, v version, diskPID int) *site {
+	l := proctest.New(b)
+	l.Binary = v.berth
+	s := &site{lab: l, version: v, diskPID: diskPID, isWarm: map[string]bool{}}
 	source := proctest.StartPostgres(b, "fsync=on", "max_connections=300")
-	for _, server := range servers {
+	for _, server := range l.NewServers(3, "--member-ttl=30s") {
+		server.Cmd.Args = append(server.Cmd.Args, s.issue(server.Name, "--host=127.0.0.1")...)
 		l.Must(server.StartOnThisThread())
 	}
 
@@ -98,12 +107,12 @@ type framework struct {
 }
 
 func (f framework) command(storage, port, url string) []string {
-	return slices.Concat(withLibraries(), f.program, []string{storage, port, url})
+	return slices.Concat(withLibraries(proctest.RepoPath(".")), f.program, []string{storage, port, url})
 }
 
-// withLibraries returns the start of a service's command.
-func withLibraries() []string {
-	pythonPath := "PYTHONPATH=" + proctest.RepoPath("state/python") + ":" + os.Getenv("PYTHONPATH")
+// withLibraries returns the start of a service's command. Python takes its library from a directory with berth's source.
+func withLibraries(source string) []string {
+	pythonPath := "PYTHONPATH=" + source + "/state/python:" + os.Getenv("PYTHONPATH")
 	return []string{"env", "NODE_ENV=production", "PYTHONDONTWRITEBYTECODE=1", pythonPath}
 }
 
@@ -120,10 +129,10 @@ func (s *site) startStateless(l *proctest.Lab, f framework) (addresses []string)
 }
 
 // startAgents starts the instances on berth, with TLS between their agents, and returns their addresses.
-func (s *site) startAgents(l *proctest.Lab, f framework, storage string) (addresses []string) {
+func (s *site) startAgents(l *proctest.Lab, f framework, storage string, flags ...string) (addresses []string) {
 	kind := f.name + "-" + storage
 	l.Servers = s.lab.Servers
-	flags := append(s.issue(kind, "--role=member"), "--route", kind+"=/carts/{key}", "--owner-hints")
+	flags = slices.Concat(flags, s.issue(kind, "--role=member"), []string{"--route", kind + "=/carts/{key}"})
 	service := func(port string) []string { return f.command(storage, port, s.url) }
 	for i := range instances {
 		agent := l.NewAgent(fmt.Sprint(kind, "-", i), service, append(flags, "--peer-listen", l.Address())...)

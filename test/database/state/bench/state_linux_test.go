@@ -6,13 +6,13 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/test/database/internal/paired"
 )
 
 var roundLength = flag.Duration("for", 2*time.Second, "how long each service gets requests in one round")
@@ -20,6 +20,9 @@ var roundLength = flag.Duration("for", 2*time.Second, "how long each service get
 var warmUpMax = flag.Duration("warm-up", time.Minute, "the longest warm-up of a service, for a quick run")
 
 const callersMax = 256
+
+// A service warms up before each load. Its first load needs longer, because V8 is still compiling.
+const firstWarmUp, laterWarmUp = 8 * time.Second, time.Second
 
 var frameworks = []framework{
 	{"express", []string{"node", proctest.RepoPath("test/database/state/bench/carts.js")}},
@@ -32,15 +35,14 @@ type load struct {
 	keys          int // zero means a new key for each request
 	callers       int
 	percentWrites int
-	warmUp        time.Duration
 }
 
 var (
-	oneKey     = load{"one-key", 1, callersMax, 100, 8 * time.Second} // it comes first, while V8 is still compiling
-	oneCaller  = load{"one-caller", 1, 1, 100, time.Second}
-	warmWrites = load{"1000-keys", 1000, callersMax, 100, time.Second}
-	warmReads  = load{"1000-keys-mostly-reads", 1000, callersMax, 10, time.Second}
-	newKeys    = load{"new-keys", 0, callersMax, 100, time.Second}
+	oneKey     = load{"one-key", 1, callersMax, 100}
+	oneCaller  = load{"one-caller", 1, 1, 100}
+	warmWrites = load{"1000-keys", 1000, callersMax, 100}
+	warmReads  = load{"1000-keys-mostly-reads", 1000, callersMax, 10}
+	newKeys    = load{"new-keys", 0, callersMax, 100}
 )
 
 // service is one way to reach the carts. Each request goes to one of the addresses, at random.
@@ -57,24 +59,19 @@ func BenchmarkState(b *testing.B) {
 			l := proctest.New(b)
 			stateless, agents := s.startStateless(l, f), s.startAgents(l, f, "berth")
 			direct := []service{{"row-lock", stateless}, {"berth", agents}}
-			balanced := []service{
-				{"row-lock", startBalancer(l, roundRobin, stateless)},
-				{"round-robin", startBalancer(l, roundRobin, agents)},
-				{"hints", startBalancer(l, learnsOwners, agents)},
-			}
-			for _, load := range []load{oneKey, oneCaller, warmWrites, warmReads} {
+			for _, load := range []load{oneKey, oneCaller, warmWrites, warmReads, newKeys} {
 				b.Run(load.name, func(b *testing.B) { s.compare(b, load, direct) })
 			}
-			for _, load := range []load{warmWrites, warmReads} {
-				b.Run("haproxy-"+load.name, func(b *testing.B) { s.compare(b, load, balanced) })
-			}
-			b.Run(newKeys.name, func(b *testing.B) { s.compare(b, newKeys, direct) })
-
-			// These instances start only now, so they need longer to warm up.
-			b.Run("no-groups", func(b *testing.B) {
-				cold := warmWrites
-				cold.warmUp = oneKey.warmUp
-				s.compare(b, cold, []service{{"row-lock", stateless}, {"no-groups", s.startAgents(proctest.New(b), f, "no-groups")}})
+			b.Run("haproxy", func(b *testing.B) {
+				l := proctest.New(b)
+				balanced := []service{
+					{"row-lock", startBalancer(l, roundRobin, stateless)},
+					{"round-robin", startBalancer(l, roundRobin, agents)},
+					{"hints", startBalancer(l, learnsOwners, s.startAgents(l, f, "hints", "--owner-hints"))},
+				}
+				for _, load := range []load{warmWrites, warmReads} {
+					b.Run(load.name, func(b *testing.B) { s.compare(b, load, balanced) })
+				}
 			})
 		})
 	}
@@ -85,7 +82,12 @@ func (s *site) compare(b *testing.B, l load, services []service) {
 	var all []*measurement
 	for _, service := range services {
 		m := &measurement{service: service, load: l, prefix: fmt.Sprint(rand.Int(), "-")}
-		m.warmUp(b)
+		length := firstWarmUp
+		if s.isWarm[service.addresses[0]] {
+			length = laterWarmUp
+		}
+		m.warmUp(b, length)
+		s.isWarm[service.addresses[0]] = true
 		all = append(all, m)
 	}
 	for b.Loop() {
@@ -96,13 +98,13 @@ func (s *site) compare(b *testing.B, l load, services []service) {
 
 	peer := all[0]
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(peer.median(), peer.name+"/s")
+	b.ReportMetric(paired.Median(peer.rates), peer.name+"/s")
 	for _, m := range all {
 		if got, want := s.storedWrites(m.prefix), m.writes.Load(); got != want {
 			b.Errorf("%s: got %d stored writes, want the %d that it has acknowledged", m.name, got, want)
 		}
 		if m != peer {
-			b.ReportMetric(m.median()/peer.median(), m.name+"/"+peer.name)
+			b.ReportMetric(paired.MedianRatio(m.rates, peer.rates), m.name+"/"+peer.name)
 		}
 		b.Logf("%s: %.0f per second", m.name, m.rates)
 	}
@@ -119,7 +121,7 @@ type measurement struct {
 }
 
 // warmUp writes each key through each address, and then opens the callers' connections.
-func (m *measurement) warmUp(b *testing.B) {
+func (m *measurement) warmUp(b *testing.B, length time.Duration) {
 	var next atomic.Int64
 	inParallel(m.load.callers, func() {
 		for key := next.Add(1) - 1; key < int64(m.load.keys); key = next.Add(1) - 1 {
@@ -129,7 +131,7 @@ func (m *measurement) warmUp(b *testing.B) {
 			}
 		}
 	})
-	m.rate(b, min(m.load.warmUp, *warmUpMax))
+	m.rate(b, min(length, *warmUpMax))
 }
 
 // rate runs closed loops, and returns the requests per second.
@@ -150,10 +152,6 @@ func (m *measurement) rate(b *testing.B, length time.Duration) float64 {
 		}
 	})
 	return float64(requests.Load()) / time.Since(begin).Seconds()
-}
-
-func (m *measurement) median() float64 {
-	return slices.Sorted(slices.Values(m.rates))[len(m.rates)/2]
 }
 
 // client does not retry, so it closes an unused connection before the agent does.

@@ -2,7 +2,7 @@
 //
 //	counters LISTEN PEER-LISTEN ADMIN-LISTEN URL
 //
-// The environment has the servers and the TLS files.
+// The environment has the servers and the TLS files. The program also builds against the last release.
 package main
 
 import (
@@ -48,6 +48,7 @@ func run(ctx context.Context) error {
 	}
 	db.SetMaxOpenConns(connections)
 	db.SetMaxIdleConns(connections)
+	// The last release shares statements only with GroupCommit.
 	counters, err := sqlstate.OpenWith[counter](ctx, db, sqlstate.Options{GroupCommit: true})
 	if err != nil {
 		return err
@@ -79,6 +80,16 @@ func addWork(key *lookupclient.Key, query url.Values) error {
 		return key.Schedule("finish", lookupclient.JobOptions{Args: query.Get("sample")})
 	case "message":
 		return key.Send(placement.Identity{Kind: kind, Key: query.Get("to")}, "finish", "")
+	case "fan-out":
+		n, err := strconv.Atoi(query.Get("n"))
+		if err != nil {
+			return err
+		}
+		for i := range n {
+			if err := key.Send(placement.Identity{Kind: kind, Key: query.Get("to") + strconv.Itoa(i)}, "finish", ""); err != nil {
+				return err
+			}
+		}
 	case "waiting":
 		for i := range waitingJobs {
 			options := lookupclient.JobOptions{ID: strconv.Itoa(i), At: time.Now().Add(24 * time.Hour), Args: ""}

@@ -1,11 +1,10 @@
-//go:build linux
-
-package bench
+package openloop
 
 import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"slices"
 	"sync"
@@ -22,11 +21,10 @@ const (
 	rowSeconds = 5
 )
 
-// timeline has the outcomes of an open loop. Its times count from begin.
-type timeline struct {
+// Timeline has the outcomes of an open loop. Its times count from begin.
+type Timeline struct {
 	begin             time.Time
 	eventEnd, loadEnd time.Duration
-	residentBytes     int // of the largest process, from the end of the event
 
 	mu      sync.Mutex
 	seconds []*period
@@ -40,10 +38,8 @@ type period struct {
 	completed int // successes that arrived in the period, whenever they were due
 }
 
-func newTimeline() *timeline { return &timeline{begin: time.Now()} }
-
 // at needs the mutex while requests are in flight.
-func (t *timeline) at(offset time.Duration) *period {
+func (t *Timeline) at(offset time.Duration) *period {
 	second := int(offset / time.Second)
 	for len(t.seconds) <= second {
 		t.seconds = append(t.seconds, &period{failures: map[string]int{}})
@@ -51,13 +47,13 @@ func (t *timeline) at(offset time.Duration) *period {
 	return t.seconds[second]
 }
 
-func (t *timeline) recordStart(due time.Duration) {
+func (t *Timeline) recordStart(due time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.at(due).due++
 }
 
-func (t *timeline) recordEnd(due time.Duration, err error) {
+func (t *Timeline) recordEnd(due time.Duration, err error) {
 	now := time.Since(t.begin)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -66,7 +62,7 @@ func (t *timeline) recordEnd(due time.Duration, err error) {
 	switch {
 	case err == nil:
 		t.at(now).completed++
-	case err == errNotSent || errors.As(err, new(statusError)):
+	case err == errNotSent || errors.As(err, new(StatusError)):
 		p.failures[err.Error()]++
 	case os.IsTimeout(err):
 		p.failures["timeout"]++
@@ -75,13 +71,13 @@ func (t *timeline) recordEnd(due time.Duration, err error) {
 	}
 }
 
-func (t *timeline) hasRecovered() bool {
+func (t *Timeline) hasRecovered() bool {
 	_, recovered := t.recovery(time.Since(t.begin))
 	return recovered
 }
 
 // recovery returns how long after the event the service became normal, judging by the seconds before now.
-func (t *timeline) recovery(now time.Duration) (after time.Duration, recovered bool) {
+func (t *Timeline) recovery(now time.Duration) (after time.Duration, recovered bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	normalSince := t.eventEnd.Truncate(time.Second)
@@ -95,6 +91,26 @@ func (t *timeline) recovery(now time.Duration) (after time.Duration, recovered b
 	}
 	return 0, false
 }
+
+// secondsToNormal is like recovery at the end of the load, but returns +Inf if the service has not recovered.
+func (t *Timeline) secondsToNormal() float64 {
+	if after, recovered := t.recovery(t.loadEnd); recovered {
+		return after.Seconds()
+	}
+	return math.Inf(1)
+}
+
+// fewestCompleted returns the successes of the worst second from some time until the end of the event.
+func (t *Timeline) fewestCompleted(from time.Duration) int {
+	fewest := t.at(from).completed
+	for begin := from; begin+time.Second <= t.eventEnd; begin += time.Second {
+		fewest = min(fewest, t.at(begin).completed)
+	}
+	return fewest
+}
+
+// Failures counts the failed requests by their cause.
+func (t *Timeline) Failures() map[string]int { return merge(t.seconds).failures }
 
 func (p *period) isNormal() bool {
 	allEnded := p.due > 0 && len(p.latencies) == p.due
@@ -139,8 +155,8 @@ func merge(periods []*period) *period {
 	return sum
 }
 
-// report prints the course of the event, and reports its totals. No request may be in flight.
-func (t *timeline) report(b *testing.B) {
+// Report prints the course of the event, and reports its totals.
+func (t *Timeline) Report(b *testing.B) {
 	fmt.Printf("%s\n  %4s %7s %12s %8s %8s  failures\n", b.Name(), "from", "due/s", "succeeded/s", "p50", "p99")
 	loaded := t.seconds[:min(int(t.loadEnd/time.Second), len(t.seconds))]
 	from := 0
@@ -159,10 +175,5 @@ func (t *timeline) report(b *testing.B) {
 	b.ReportMetric(float64(all.due), "requests")
 	b.ReportMetric(float64(all.due-all.completed), "failed")
 	b.ReportMetric(all.percentile(99).Seconds(), "p99-s")
-	b.ReportMetric(float64(t.residentBytes>>20), "MiB")
-	if after, recovered := t.recovery(t.loadEnd); recovered {
-		b.ReportMetric(after.Seconds(), "s-until-normal")
-	} else {
-		fmt.Printf("  not normal %v after the event\n", recoveryMax)
-	}
+	b.ReportMetric(t.secondsToNormal(), "s-until-normal")
 }
