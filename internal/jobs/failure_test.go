@@ -119,6 +119,7 @@ func TestJob_WaitsForDatabase(t *testing.T) {
 		pass(waitMax)
 		want(w, "results", len(w.row(chat).results), 1)
 		want(w, "runs", runs.Load(), 2)
+		want(w, "writes that have preceded the second run", w.amends.Load(), 1)
 	})
 }
 
