@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -140,20 +141,82 @@ func TestPost_ReusesForLongerOnceServiceKeepsConnections(t *testing.T) {
 	}
 }
 
-// The responses to requests that share a statement arrive together, and so do the next requests.
+// The responses to requests that share a statement arrive together, and so do the next requests. A busy
+// event loop is also slow to read a new connection, so the pool closes idle ones as if threads were scarce.
 func TestPost_LearnsUnderLoad(t *testing.T) {
-	withKeepAlive(t, time.Minute, func(t *testing.T, p *scriptedPool) {
-		for round := range 60 {
-			if round == 30 {
-				p.dials.Store(0)
+	for _, acceptTime := range []time.Duration{0, 3 * stallTime} {
+		withKeepAlive(t, time.Minute, func(t *testing.T, p *scriptedPool) {
+			acceptAfter(p, acceptTime)
+			for round := range 60 {
+				if round == 30 {
+					p.dials.Store(0)
+				}
+				p.postTogether(t, 4)
+				time.Sleep(40 * time.Millisecond)
 			}
-			p.postTogether(t, 4)
-			time.Sleep(40 * time.Millisecond)
-		}
-		if got := p.dials.Load(); got != 0 {
-			t.Errorf("got %d new connections after the first second, want none", got)
-		}
-	})
+			if got := p.dials.Load(); got != 0 {
+				t.Errorf("accepting takes %v: got %d new connections after the first second, want none", acceptTime, got)
+			}
+		})
+	}
+}
+
+// slowPipe is a connection whose service reads nothing before some time.
+type slowPipe struct {
+	net.Conn
+	accepted time.Time
+}
+
+func (c slowPipe) Write(p []byte) (int, error) {
+	time.Sleep(time.Until(c.accepted))
+	return c.Conn.Write(p)
+}
+
+func acceptAfter(p *scriptedPool, delay time.Duration) {
+	dial := p.Dial
+	p.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(ctx, network, address)
+		return slowPipe{conn, time.Now().Add(delay)}, err
+	}
+	p.Unread = func(conn net.Conn) int { return int(max(0, time.Until(conn.(slowPipe).accepted))) }
+}
+
+// Long polls hold all threads but one, so the connection that tests the keep-alive timeout must give up its thread.
+func TestPost_LearningLeavesLastThread(t *testing.T) {
+	for _, threads := range []int{1, 2, 4} {
+		synctest.Test(t, func(t *testing.T) {
+			var work atomic.Int64
+			p, busy := newScriptedPool(), make(chan struct{}, threads)
+			p.Timeout = time.Minute
+			p.Unread = func(conn net.Conn) int { return int(conn.(*queuedPipe).unread.Load()) }
+			p.Dial = func(context.Context, string, string) (net.Conn, error) {
+				near, far := net.Pipe()
+				conn := &queuedPipe{Conn: near}
+				conn.unread.Store(1)
+				go func() {
+					busy <- struct{}{}
+					conn.unread.Store(0)
+					serveRequests(far, func() { time.Sleep(time.Duration(work.Load())) })
+					<-busy
+				}()
+				return conn, nil
+			}
+			work.Store(int64(time.Millisecond))
+			p.postTogether(t, threads)
+			time.Sleep(shortIdle)
+			work.Store(int64(2 * time.Second))
+			begin := time.Now()
+			p.postTogether(t, threads)
+			want := roundTimeMax + 2*stallTime
+			if threads == 1 {
+				want = stallTime
+			}
+			if got := time.Since(begin) - 2*time.Second; got > want {
+				t.Errorf("%d threads: a request waited for %v, want at most %v", threads, got, want)
+			}
+			time.Sleep(2 * idleTimeout)
+		})
+	}
 }
 
 // Each request arrives just as the service gives up the previous request's connection.
