@@ -309,7 +309,7 @@ func testAttemptsAfterStops(t *testing.T, k *noteKey) {
 		return appendLine("interrupted"), nil
 	})
 	k.change(schedule(jobOptions{}))
-	for run := range int64(3) { // the first attempt is not recorded
+	for run := range int64(4) { // the first start is not recorded, and the next crash only makes the job a suspect
 		k.await("the next attempt", func() bool { return k.runs.Load() > run })
 		// A graceful stop would wait for the job, and would count no attempt.
 		k.do(func(u *noteTurn) error { u.a.Fail(errors.New("crash")); u.a.Stop(); return nil })
