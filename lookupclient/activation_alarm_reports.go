@@ -134,9 +134,7 @@ func (x *tableAlarms) set(ctx context.Context, a *Activation, atMs int64, ends u
 	ctx, cancel := a.limitAlarmWait(ctx)
 	defer cancel()
 	incarnation := a.scope.Lease
-	s := &alarms.Set{Key: keyOf(a), AtMs: atMs, Ends: ends, Bound: &a.alarmBound, Outcome: make(chan *apiv1.AlarmOutcome, 1)}
-	s.IsForStoredWork = a.storedWork.Load() > 0
-	x.post(incarnation, func() { x.tracker.Add(s) })
+	s := x.request(a, atMs, ends)
 	select {
 	case o := <-s.Outcome:
 		if o.Reason != "" {
@@ -151,6 +149,14 @@ func (x *tableAlarms) set(ctx context.Context, a *Activation, atMs int64, ends u
 		return 0, a.alarmError(apiv1.ReasonEpochMismatch, cause)
 	}
 	return 0, a.alarmTimeoutError(ctx)
+}
+
+// request is set without the wait. Any goroutine may call it.
+func (x *tableAlarms) request(a *Activation, atMs int64, ends uint64) *alarms.Set {
+	s := &alarms.Set{Key: keyOf(a), AtMs: atMs, Ends: ends, Bound: &a.alarmBound, Outcome: make(chan *apiv1.AlarmOutcome, 1)}
+	s.IsForStoredWork = a.storedWork.Load() > 0
+	x.post(a.scope.Lease, func() { x.tracker.Add(s) })
+	return s
 }
 
 // post runs f on the loop, unless the incarnation has ended by then. Any goroutine may call it.

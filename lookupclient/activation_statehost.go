@@ -84,9 +84,20 @@ func (h stateHost) writeLifetime(ctx context.Context) context.Context {
 
 // setAlarm makes the identity's alarm due no later than at, on behalf of a write with the context ctx. Unlike
 // [Activation.WakeBy], it does not make the running handler keep its turn, because the write follows in this turn.
+//
+// The zero time means that the row has lost its last entry. The alarm then comes within seconds, so that its call
+// can end it. setAlarm does not wait for that request, because a cancellation must work while the cluster has no
+// leader. If the request is lost, the alarm stays as it is.
 func (h stateHost) setAlarm(ctx context.Context, at time.Time) error {
-	_, err := h.a.setAlarm(h.writeLifetime(ctx), at)
-	return err
+	a := h.a
+	if !at.IsZero() {
+		_, err := a.setAlarm(h.writeLifetime(ctx), at)
+		return err
+	}
+	if soonMs := jobs.AlarmTime(0).UnixMilli(); a.hasMember() && !a.alarmBound.Covers(soonMs) {
+		a.kind.table.alarms.request(a, soonMs, 0)
+	}
+	return nil
 }
 
 // turnOf reports whether a call with ctx can be inside a turn. If ctx comes from the handler that has the turn,

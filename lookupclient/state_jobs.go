@@ -40,7 +40,7 @@ func (s *State[T]) Change(ctx context.Context, a *Activation, change Change[T]) 
 // applyChange calls change for v, and returns h with the jobs and messages that change has added or removed.
 func (c *stateCell[T]) applyChange(v *T, h *jobs.Header, change Change[T]) (*jobs.Header, error) {
 	key := &Key{activation: c.activation, handlers: c.state.handlers, canSend: c.kind.canSend, header: h}
-	key.reset = func() { *v = c.state.deleted(c.activation.Identity, *v) }
+	key.reset = func() { *v = c.delete(*v) }
 	defer key.isClosed.Store(true)
 	err := change(v, key)
 	return key.header, cmp.Or(err, key.err)
@@ -89,8 +89,8 @@ type Message[A any] struct {
 // [Activation.Stop], starts no further job, and first waits up to 9.5s for the running ones. Raise
 // [Kind.StopTimeout] for longer jobs. A lost lease or a crash cancels ctx immediately.
 //
-// handle returns its result as a change, or nil. If the write of that change fails, the next attempt in the
-// same process calls only the change again, and not handle. If handle or the change returns an error or
+// handle returns its result as a change, or nil. If that change or its write fails, the attempts of at least the
+// next ten minutes in this process call only the change again. If handle or the change returns an error or
 // panics, the job is retried, with a delay that doubles from a second to an hour. A failing job is never
 // discarded. To give up, check [Job.Attempt], and return a change instead of an error.
 //

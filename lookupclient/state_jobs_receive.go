@@ -3,6 +3,7 @@ package lookupclient
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/berth/berth/internal/jobs"
@@ -11,19 +12,36 @@ import (
 
 // This file applies the messages that a key receives. [jobs.Header.Receive] decides which of them are new.
 
+// errNothingApplied ends the change of a delivery that needs no write.
+var errNothingApplied = errors.New("the delivery has applied no message")
+
 // receive stores the changes and the receipts of a delivery, as one change of a batch. The ack is valid only
 // if the error is nil.
+//
+// A delivery that applies nothing writes nothing, so its ack may come from an owner that has been replaced.
+// docs/internals/jobs.md explains why that is safe.
 func (c *stateCell[T]) receive(ctx context.Context, d jobs.Delivery) (ack jobs.Ack, err error) {
 	_, err = c.state.batch(ctx, c.activation, func(v *T, h *jobs.Header) (*jobs.Header, error) {
+		isChanged := d.IsForget
 		h, ack = h.Receive(d, func(h *jobs.Header, message jobs.Entry) (*jobs.Header, error) {
 			after, next, err := c.jobs.applyMessage(*v, h, d, message)
 			if err == nil {
-				*v = after
+				*v, isChanged = after, true
 			}
 			return next, err
 		})
+		// A load can show a receipt whose write has failed because no standby has confirmed it. A successful
+		// write makes that receipt durable.
+		confirmsLoadedReceipt := ack.Applied > 0 && !c.jobs.isWritten
+		if !isChanged && !confirmsLoadedReceipt {
+			return nil, errNothingApplied
+		}
 		return h, nil
 	})
+	// If the delivery has seen an earlier change of its batch whose write has failed, the error is that write's.
+	if errors.Is(err, errNothingApplied) {
+		return ack, nil
+	}
 	return ack, err
 }
 

@@ -20,6 +20,8 @@ import (
 //  2. Only a later turn postpones or ends the alarm, and it decides by the stored header.
 //  3. After a write with an unknown outcome, the activation stops, so it has no later turn. The claim of the
 //     next activation then keeps that write from being applied late.
+//
+// The cluster has a limited number of alarms, so a key without entries gives its alarm up: see giveUpAlarm.
 
 // keyJobs is the part of a stateCell that only a State with jobs has. It implements [jobs.Row].
 type keyJobs[T any] struct {
@@ -27,6 +29,8 @@ type keyJobs[T any] struct {
 	binding *jobhook.Binding // the row that has the header
 	stored  atomic.Pointer[jobs.Header]
 	queue   *jobs.Queue // nil until there is an entry; only the load and the writes use it
+
+	isWritten bool // a write of this activation has succeeded; only changes and writes use it
 }
 
 // storedHeader returns the header of the last load or successful write, or nil for a State without jobs.
@@ -60,13 +64,32 @@ func (c *stateCell[T]) loadJobs(claim *jobhook.Call) error {
 // prepareWrite sets the alarm that the next header needs, and so must precede its write. It returns the
 // function to call once that header is stored.
 func (j *keyJobs[T]) prepareWrite(ctx context.Context, next *jobs.Header) (onStored func(), _ error) {
-	change := j.stored.Load().ChangeTo(next)
+	previous := j.stored.Load()
+	change := previous.ChangeTo(next)
 	if change.AlarmMs != 0 {
 		if err := j.cell.host.setAlarm(ctx, jobs.AlarmTime(change.AlarmMs)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrNotWritten, err)
 		}
 	}
-	return func() { j.record(next, change.Report) }, nil
+	return func() {
+		j.isWritten = true
+		j.record(next, change.Report)
+		j.giveUpAlarm(ctx, previous)
+	}, nil
+}
+
+// giveUpAlarm makes the alarm come within seconds, if the row has no entry. obsolete is the header for which the
+// alarm was set: one that a write has replaced, or whose own write was rejected.
+//
+// The alarm's call then ends the alarm by rule 2, or postpones it to a new entry or the application's deadline.
+// So nothing can be lost. A job that was due has such an alarm already, and costs no call to the cluster.
+func (j *keyJobs[T]) giveUpAlarm(ctx context.Context, obsolete *jobs.Header) {
+	if j.stored.Load().HasEntries() || !obsolete.HasEntries() {
+		return
+	}
+	if isDistant := obsolete.EarliestMs() > jobs.AlarmTime(0).UnixMilli(); isDistant {
+		_ = j.cell.host.setAlarm(ctx, time.Time{}) // it does not wait, and so cannot fail
+	}
 }
 
 // record makes h the stored header, and reports its difference from the previous header to the runner.

@@ -35,10 +35,12 @@ func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err er
 	}
 
 	err = j.commitResult(ctx, token, result)
-	if err == nil || errors.As(err, new(*jobs.HandlerError)) {
+	// After any failure, the next attempt need not repeat the handler's work, which may be costly. Even a change
+	// that has failed may succeed then, as when a request has made room in a full value.
+	switch isOwnFailure := errors.As(err, new(*jobs.HandlerError)); {
+	case err == nil:
 		kept.remove(token)
-	} else if !isKept {
-		// Only the write has failed, so the next attempt need not repeat the handler's work, which may be costly.
+	case !isKept || !isOwnFailure:
 		kept.add(token, result)
 	}
 	return err
@@ -130,8 +132,8 @@ func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Chan
 		return nil
 	}
 	if errors.Is(err, ErrNotWritten) && changed != nil {
-		// If the store cannot encode the value, the result itself is at fault, and not the database. Run must
-		// then discard the result, or every attempt would fail to commit the same result again.
+		// If the store cannot encode the value, the result itself is at fault, and not the database. So the
+		// failure counts as the handler's, and gets its backoff.
 		if invalid := j.checkStorable(*changed); invalid != nil {
 			return invalid
 		}
@@ -179,7 +181,9 @@ func (j *keyJobs[T]) callJobCode(f func() error) (err error) {
 	return f()
 }
 
-// keptResultTime is how long the result of a job is kept after its commit has failed.
+// keptResultTime is how long the result of a job is kept after its commit has failed. Each failure of the
+// database renews that time. A further failure of the change itself does not, because the result may never become
+// storable. The handler must then run again, so that it can give up.
 const keptResultTime = 10 * time.Minute
 
 // keptResults has the results of jobs whose commit has failed, by token. The next attempt of such a job only
@@ -187,15 +191,27 @@ const keptResultTime = 10 * time.Minute
 // activation, because a write with an unknown outcome stops the activation.
 type keptResults struct{ byToken sync.Map }
 
+type keptResult struct {
+	result any
+	expiry *time.Timer
+}
+
+// add keeps a result for keptResultTime from now.
 func (k *keptResults) add(token string, result any) {
-	k.byToken.Store(token, result)
-	time.AfterFunc(keptResultTime, func() { k.remove(token) })
+	k.remove(token)
+	k.byToken.Store(token, keptResult{result, time.AfterFunc(keptResultTime, func() { k.byToken.Delete(token) })})
 }
 
 // get returns the result for a token, or nil. The result is a Change of the State's type.
 func (k *keptResults) get(token string) any {
-	result, _ := k.byToken.Load(token)
-	return result
+	if kept, ok := k.byToken.Load(token); ok {
+		return kept.(keptResult).result
+	}
+	return nil
 }
 
-func (k *keptResults) remove(token string) { k.byToken.Delete(token) }
+func (k *keptResults) remove(token string) {
+	if kept, ok := k.byToken.LoadAndDelete(token); ok {
+		kept.(keptResult).expiry.Stop()
+	}
+}

@@ -41,7 +41,7 @@ type StoredJob struct {
 }
 
 // List yields the keys of a kind that have a value, a job or a pending message, in the order of their bytes.
-// It reads one row at a time from the database, and activates nothing, so any process may call it.
+// It reads the table in pages, and activates nothing, so any process may call it.
 //
 // If a row cannot be decoded, List yields its Key with an error, and continues. Any other error is the last
 // item. List fails with [ErrInvalid] if s does not come from package sqlstate.
@@ -122,14 +122,8 @@ func (s *State[T]) visitRows(ctx context.Context, kind string, needsHeader bool,
 	if err := placement.ValidateKind(kind); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	if s.nextRow == nil {
+	if s.rows == nil {
 		return fmt.Errorf("%w: only a State of package sqlstate can list its rows", ErrInvalid)
 	}
-	for after := (placement.Identity{Kind: kind}); ; {
-		row, err := s.nextRow(ctx, after, needsHeader)
-		if err != nil || row == nil || !visit(row) {
-			return err
-		}
-		after.Key = row.Key
-	}
+	return s.rows(ctx, kind, needsHeader, visit)
 }

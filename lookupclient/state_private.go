@@ -1,6 +1,8 @@
 package lookupclient
 
 import (
+	"slices"
+
 	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 )
@@ -15,7 +17,15 @@ func (privateState[T]) For(s *State[T]) privateState[T] { return privateState[T]
 
 // SetTable records the table that package sqlstate has opened for the State. The State cannot learn that from
 // its Store, which the application may replace with a wrapper.
-func (p privateState[T]) SetTable(table *jobhook.Table, nextRow jobhook.NextRow[T]) {
+func (p privateState[T]) SetTable(table *jobhook.Table, rows jobhook.Rows[T]) {
 	p.s.table = table
-	p.s.nextRow = nextRow
+	p.s.rows = rows
+}
+
+// MoveAfterDelete adds a function that runs once a deletion is stored. It takes over what a function of
+// [State.KeepOnDelete] has kept.
+func (p privateState[T]) MoveAfterDelete(move keptMover[T]) {
+	keepersMu.Lock()
+	defer keepersMu.Unlock()
+	p.s.movers = append(slices.Clip(p.s.movers), move)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/private"
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
 )
 
@@ -118,9 +119,32 @@ func (m *receiptMover) finish() (map[string]receipt, error) {
 	if err := <-m.result; err != nil {
 		return nil, err
 	}
-	moved := make(map[string]receipt, len(m.moving))
-	for _, r := range m.moving {
-		moved[r.id()] = r
+	return m.moving.byID(), nil
+}
+
+func (rs Receipts) byID() map[string]receipt {
+	byID := make(map[string]receipt, len(rs))
+	for _, r := range rs {
+		byID[r.id()] = r
 	}
-	return moved, nil
+	return byID
+}
+
+// moveAll moves the receipts of a deleted value to the table, where they expire, and reports whether it has
+// removed any from v. v is a copy of the stored value.
+func (o *Once[T, R]) moveAll(ctx context.Context, a *lookupclient.Activation, v *T) bool {
+	receipts := *o.field(v)
+	if len(receipts) == 0 || slices.ContainsFunc(receipts, func(r receipt) bool { return !r.isValid() }) {
+		return false
+	}
+	call := o.newCall(a)
+	ctx, cancel := call.tableContext(ctx)
+	defer cancel()
+	if err := o.table.insert(ctx, receipts); err != nil {
+		call.warnOfFailedMove(err)
+		return false
+	}
+	call.updateLookups(receipts.byID())
+	*o.field(v) = nil
+	return true
 }

@@ -2,8 +2,6 @@ package sqlstate
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
@@ -23,7 +21,8 @@ import (
 //   - The ID is in the column version, because an application's trigger may set the value of each new row.
 
 const (
-	selectID = `SELECT version FROM berth_state WHERE identity = 'berth-table-id'`
+	// selectID returns 0 instead of no row, for which pgx before v5.7.0 has an error of its own.
+	selectID = `SELECT coalesce(max(version), 0) FROM berth_state WHERE identity = 'berth-table-id'`
 	// insertID is a format for fmt.Sprintf, because the databases differ in their placeholders.
 	insertID = `INSERT INTO berth_state (identity, epoch, version, value) VALUES ('berth-table-id', 0, %d, '{}')`
 	// idMax is the largest integer that JavaScript holds exactly. The library for Node.js reads the same row.
@@ -35,12 +34,12 @@ const (
 func (t *table) ensureID(ctx context.Context, db *sqlpool.DB) (string, error) {
 	var insertErr error
 	id, err := sqlpool.QueryValue[int64](ctx, db, t.selectID)
-	if errors.Is(err, sql.ErrNoRows) {
+	if err == nil && id == 0 {
 		// If another process inserts an ID first, this insert fails, and the query reads the other ID.
 		insertErr = db.Exec(ctx, fmt.Sprintf(t.insertID, 1+rand.Int64N(idMax)))
 		id, err = sqlpool.QueryValue[int64](ctx, db, t.selectID)
 	}
-	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+	if err != nil {
 		return "", err
 	}
 	if id <= 0 {

@@ -47,7 +47,11 @@ var timedRows = []jobRow{
 	{"attempts-after-stops", testAttemptsAfterStops},
 	{"failing-handler", testFailingHandler},
 	{"ended-attempt", testEndedAttempt},
+	{"kept-result", testKeptResult},
 	{"unstorable-result", testUnstorableResult},
+	{"alarm-ends-with-entries", testAlarmEndsWithEntries},
+	{"deletion-empties-row", testDeletionEmptiesRow},
+	{"idle-delivery", testDeliveryThatAppliesNothing},
 	{"writes-past-the-job", testWritesPastTheJob},
 	{"invalid-changes", testInvalidChanges},
 	{"cancel-by-name", testCancelByName},
@@ -329,9 +333,6 @@ func testFailingHandler(t *testing.T, k *noteKey) {
 		"not written":         func() (noteChange, error) { return nil, fmt.Errorf("not written: %w", lookupclient.ErrNotWritten) },
 		"panic: handler":      func() (noteChange, error) { panic("handler") },
 		"ended its goroutine": func() (noteChange, error) { runtime.Goexit(); return nil, nil },
-		"panic: result": func() (noteChange, error) {
-			return func(n *note, _ *jobKey) error { n.Lines = []string{"half"}; panic("result") }, nil
-		},
 	}
 	keys, epochs := map[string]*noteKey{}, map[string]placement.Epoch{}
 	for text, fail := range failures {
@@ -355,20 +356,6 @@ func testFailingHandler(t *testing.T, k *noteKey) {
 			return nil
 		})
 	}
-}
-
-// A result that can never be stored is the job's failure, and no outage. Its handler must get to give up.
-func testUnstorableResult(_ *testing.T, k *noteKey) {
-	k.onWork(func(_ context.Context, job *noteJob) (noteChange, error) {
-		if job.Attempt > 1 {
-			return appendLine("gave up"), nil
-		}
-		return appendLine("half a rune: \xc3"), nil
-	})
-	k.change(schedule(jobOptions{}))
-	time.Sleep(3 * time.Second)
-	k.wantRuns(2)
-	k.settle("gave up")
 }
 
 // A job that writes in another way than its own gets an error, and does not block the key.

@@ -346,12 +346,14 @@ func TestOnce_Deletion(t *testing.T) {
 
 	_, err = o.do(t, 1, o.tickets.Delete)
 	check(t, err)
-	o.wantTicket("ann", "k15", 16) // from the table
+	o.wantTicket("ann", "k15", 16)
 	o.reload()
-	o.wantTicket("ann", "k16", 17) // from the value
+	o.wantTicket("ann", "k16", 17)
 	o.wantSold(0)
 
+	o.wantTicket("ann", "erased", 1)
 	_, err = o.do(t, 1, func(ctx context.Context, a *lookupclient.Activation) error { return o.tickets.Set(ctx, a, tickets{}) })
 	check(t, err)
-	o.wantTicket("ann", "k16", 1)
+	o.wantTicket("ann", "other", 1)
+	o.wantTicket("ann", "erased", 2)
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/sqlstate"
@@ -26,6 +27,7 @@ func TestReleases(t *testing.T) {
 		"tables":           testTables,
 		"migrate and list": testMigrateAndList,
 		"purge":            testPurge,
+		"purge receivers":  testPurgeOfReceivers,
 	})
 }
 
@@ -164,6 +166,32 @@ func testPurge(t *testing.T, site *site) {
 	epoch, err := h.add(t, "empty", "b")
 	check(t, err)
 	claim(t, h.carts, "empty", epoch, "b")
+}
+
+// Only a row that has nothing but an old floor may go.
+func testPurgeOfReceivers(t *testing.T, site *site) {
+	openWith[[]string](t, site, sqlstate.Options{})
+	const noted = 1799000000000 // as in the manual
+	floorOnly := func(floor int64) string {
+		header, _ := new(jobs.Header).Receive(jobs.Delivery{IsForget: true, Messages: []jobs.Entry{{Stamp: floor}}}, nil)
+		return "j" + header.Encode() + "\n"
+	}
+	old := floorOnly(noted - 1)
+	site.exec(t, "INSERT INTO berth_state VALUES ('cart/purged', 57344, 1, '"+old+"'), ('cart/claimed', 57345, 1, '"+old+"')")
+	for key, column := range map[string]string{
+		"recent":  floorOnly(noted + 1),
+		"receipt": strings.Replace(old, `"receipts":[]`, `"receipts":["1-a"]`, 1),
+		"job":     strings.Replace(old, `"jobs":[]`, `"jobs":[{"t":"1-a","name":"work","at":5}]`, 1),
+		"number":  old + "1",
+		"object":  old + "{}",
+		"array":   old + "[{}]",
+		"plain":   `["a"]`,
+	} {
+		site.exec(t, "INSERT INTO berth_state VALUES ('cart/"+key+"', 1, 1, '"+column+"')")
+	}
+	site.exec(t, manualBlock(t, "-- Purge the deleted receivers"))
+	site.wantRows(t, "SELECT identity FROM berth_state WHERE identity LIKE 'cart/%'",
+		"cart/array", "cart/claimed", "cart/job", "cart/number", "cart/object", "cart/plain", "cart/receipt", "cart/recent")
 }
 
 // logLines collects what a member logs.

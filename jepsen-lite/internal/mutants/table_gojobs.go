@@ -4,7 +4,7 @@ package mutants
 // in test/database detects each.
 func goJobMutants() []Mutant {
 	const (
-		state    = "lookupclient/state.go"
+		deletion = "lookupclient/state_delete.go"
 		header   = "internal/jobs/header.go"
 		row      = "lookupclient/state_jobs_row.go"
 		run      = "lookupclient/state_jobs_run.go"
@@ -65,7 +65,7 @@ func goJobMutants() []Mutant {
 		mutant("batch-forgets-jobs", "a change of a batch erases the jobs of the earlier ones", rows,
 			patch{"lookupclient/state_batch_write.go", "c.apply(v, b.latestHeader())", "c.apply(v, b.cell.storedHeader())"}),
 		mutant("delete-keeps-jobs", "State.Delete does not cancel jobs", rows,
-			patch{state, "h.WithoutJobs(), nil", "h, nil"}),
+			patch{deletion, "h.WithoutJobs(), nil", "h, nil"}),
 		mutant("delete-drops-messages", "a deletion drops the messages that are committed", rows,
 			patch{header, "return !e.IsMessage() })", "return true })"}),
 		mutant("load-drops-floor", "the next owner applies a late copy of a message", rows,
@@ -73,7 +73,15 @@ func goJobMutants() []Mutant {
 		mutant("receipt-not-stored", "a message whose ack is lost is applied again", rows,
 			patch{"internal/jobs/header_receive.go", "	next.receipts = receipts\n", ""}),
 		mutant("failed-message-stored", "a message that has failed leaves a part of its change", rows,
-			patch{receive, "			if err == nil {\n				*v = after\n			}\n", "			*v = after\n"}),
+			patch{receive, "			if err == nil {\n				*v, isChanged = after, true\n			}\n", "			*v, isChanged = after, true\n"}),
+		mutant("loaded-receipt-confirmed", "a receiver confirms a receipt that may not be durable", rows,
+			patch{receive, "ack.Applied > 0 && !c.jobs.isWritten", "false"}),
+		mutant("empty-key-keeps-alarm", "a canceled job keeps its alarm until its time", rows,
+			patch{row, "		j.giveUpAlarm(ctx, previous)\n", ""}),
+		mutant("deletion-erases-new-data", "the second write of a deletion erases what a change has stored after it", rows,
+			patch{deletion, "!reflect.DeepEqual(written, s.deleted(a.Identity, written))", "reflect.DeepEqual(written, nil)"}),
+		mutant("deletion-drops-receipts", "a deletion drops the receipts that it could not move", rows,
+			patch{"lookupclient/sqlstate/once_move.go", "		call.warnOfFailedMove(err)\n		return false\n", ""}),
 		mutant("plain-state-loads-jobs", "a State without jobs loads a row with one, and erases it", rows,
 			patch{binding, `return header == ""`, "return true"}),
 		mutant("wrapper-erases-jobs", "a wrapper of the Store that drops its context erases the jobs", rows,

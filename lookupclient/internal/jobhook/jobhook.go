@@ -2,11 +2,7 @@
 // interface Store lacks: the headers of rows, which have their jobs and messages, and the rows of a listing.
 package jobhook
 
-import (
-	"context"
-
-	"github.com/berth/berth/placement"
-)
+import "context"
 
 // Row is a row that was read without a claim.
 type Row[T any] struct {
@@ -18,6 +14,6 @@ type Row[T any] struct {
 	Err      error // why the value cannot be decoded
 }
 
-// NextRow returns the first row of a kind that follows an identity and is not empty, or nil if there is none.
-// With needsHeader, it skips the rows that have no header, and decodes no value.
-type NextRow[T any] func(ctx context.Context, after placement.Identity, needsHeader bool) (*Row[T], error)
+// Rows calls visit for each row of a kind that is not empty, in the order of their keys, until visit returns
+// false. With needsHeader, it skips the rows that have no header, and decodes no value.
+type Rows[T any] func(ctx context.Context, kind string, needsHeader bool, visit func(*Row[T]) bool) error
