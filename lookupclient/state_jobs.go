@@ -57,7 +57,8 @@ type Job[T, A any] struct {
 	// Token is the same in each attempt of a job, and differs between jobs. Pass it to other services as an
 	// idempotency key. A retry keeps it: see [JobOptions.ID].
 	Token string
-	// Attempt counts from 1. An attempt that was interrupted by a move or a crash may count too.
+	// Attempt counts from 1. Only the job's own failures raise it, and not a move, an outage or a crash that
+	// another job has caused.
 	Attempt int
 
 	update func(context.Context, Change[T]) (T, error)
