@@ -37,12 +37,16 @@ type Dialer struct {
 	// Renewed certificates thus take effect without ending a stream.
 	ReuseMax     time.Duration
 	FilesVersion func() uint64
+	// Lanes is over how many connections the streams to one address are spread. It must be positive. Up to
+	// that many streams have a connection each, and further streams need no handshake.
+	Lanes int
 
+	lanes   lanes
 	mu      sync.Mutex
-	current map[string]*connection // by address
+	current map[lane]*connection
 }
 
-// connection is the connection that gets the new streams to an address.
+// connection is the connection that gets the new streams of a lane.
 type connection struct {
 	ready chan struct{} // closed once the handshake has ended, and the other fields are set
 
@@ -55,9 +59,20 @@ type connection struct {
 // Dial returns a stream to address, or a connection of its own if the peer has no streams. It has the
 // signature of [net/http.Transport.DialTLSContext].
 func (d *Dialer) Dial(ctx context.Context, _, address string) (net.Conn, error) {
+	at := d.lanes.take(address, d.Lanes)
+	conn, err := d.dial(ctx, at)
+	if stream, ok := conn.(*Stream); ok {
+		stream.AfterClose(func() { d.lanes.release(at) })
+	} else {
+		d.lanes.release(at)
+	}
+	return conn, err
+}
+
+func (d *Dialer) dial(ctx context.Context, at lane) (net.Conn, error) {
 	var waited time.Duration
 	for try := 1; ; try++ {
-		h, err := d.hold(ctx, address, waited)
+		h, err := d.hold(ctx, at, waited)
 		if h.session == nil {
 			return h.unshared, err
 		}
@@ -88,12 +103,12 @@ type holding struct {
 	unshared net.Conn
 }
 
-// hold finds or makes the connection for a new stream. Concurrent calls share one handshake.
-func (d *Dialer) hold(ctx context.Context, address string, waited time.Duration) (holding, error) {
+// hold finds or makes the connection for a new stream. Concurrent calls for a lane share one handshake.
+func (d *Dialer) hold(ctx context.Context, at lane, waited time.Duration) (holding, error) {
 	for isNew := false; ; {
-		c, isMine := d.connectionTo(address)
+		c, isMine := d.connectionOf(at)
 		if isMine {
-			return d.connect(ctx, c, address, waited)
+			return d.connect(ctx, c, at, waited)
 		}
 		select {
 		case <-c.ready:
@@ -110,39 +125,39 @@ func (d *Dialer) hold(ctx context.Context, address string, waited time.Duration)
 		case c.err != nil:
 			return holding{}, c.err
 		case c.session == nil:
-			return holdingOf(d.Connect(ctx, address, 0))
+			return holdingOf(d.Connect(ctx, at.address, 0))
 		case d.isUpToDate(c) && c.session.hold(streamsMax):
 			return holding{session: c.session, isNew: isNew}, nil
 		}
-		d.forget(address, c)
+		d.forget(at, c)
 	}
 }
 
-// connectionTo returns the current connection to address. If isMine, the caller must connect it.
-func (d *Dialer) connectionTo(address string) (c *connection, isMine bool) {
+// connectionOf returns the current connection of a lane. If isMine, the caller must connect it.
+func (d *Dialer) connectionOf(at lane) (c *connection, isMine bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if c = d.current[address]; c != nil {
+	if c = d.current[at]; c != nil {
 		return c, false
 	}
 	if d.current == nil {
-		d.current = map[string]*connection{}
+		d.current = map[lane]*connection{}
 	}
 	c = &connection{ready: make(chan struct{})}
-	d.current[address] = c
+	d.current[at] = c
 	return c, true
 }
 
 // connect makes the handshake of c, and passes the result to the dials that wait for it.
-func (d *Dialer) connect(ctx context.Context, c *connection, address string, waited time.Duration) (holding, error) {
+func (d *Dialer) connect(ctx context.Context, c *connection, at lane, waited time.Duration) (holding, error) {
 	defer close(c.ready)
-	h, err := holdingOf(d.Connect(ctx, address, waited))
+	h, err := holdingOf(d.Connect(ctx, at.address, waited))
 	c.session, c.filesVersion = h.session, d.FilesVersion()
 	c.err, c.isCanceled = err, err != nil && ctx.Err() != nil
 	if h.session == nil {
-		d.forget(address, c)
+		d.forget(at, c)
 	} else {
-		context.AfterFunc(h.session.broken, func() { d.forget(address, c) })
+		context.AfterFunc(h.session.broken, func() { d.forget(at, c) })
 	}
 	return h, err
 }
@@ -159,11 +174,11 @@ func (d *Dialer) isUpToDate(c *connection) bool {
 	return time.Since(c.session.began) < d.ReuseMax && c.filesVersion == d.FilesVersion()
 }
 
-func (d *Dialer) forget(address string, c *connection) {
+func (d *Dialer) forget(at lane, c *connection) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.current[address] == c {
-		delete(d.current, address)
+	if d.current[at] == c {
+		delete(d.current, at)
 	}
 }
 

@@ -1,4 +1,4 @@
-// Package streams carries many connections between two processes as streams inside one TLS connection.
+// Package streams carries many connections between two processes as streams inside a few TLS connections.
 //
 // Over HTTP/1.1, each concurrent request needs its own connection. If each of those needed a TLS handshake,
 // a backlog would take the CPU time that could clear it. A stream costs only a round trip. HTTP/2 would
@@ -16,7 +16,8 @@
 //     that was already dead, frozen or stopping (dialer.go).
 //   - Data that has arrived can still be read after the connection has broken, and a write to a stream that
 //     the peer has closed fails (stream.go).
-//   - A large transfer does not queue up ahead of small requests (queue.go).
+//   - Under a light load, a lost packet or a large transfer delays no other stream (lanes.go).
+//   - On a shared connection, a large transfer does not queue up ahead of small requests (queue.go).
 //   - A stopping server delivers its last responses before the process exits (session.go).
 package streams
 

@@ -245,7 +245,8 @@ func (s *Stream) linger() {
 	_ = s.raw.Reset() // does nothing if both ends have closed the stream
 }
 
-// AfterClose makes Close call f. Call it before the stream is used.
+// AfterClose makes Close call f. Call it at most once, before an accepted stream is used. A [Dialer] calls it
+// for its own streams.
 func (s *Stream) AfterClose(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
