@@ -90,10 +90,11 @@ type Message[A any] struct {
 // [Activation.Stop], starts no further job, and first waits up to 9.5s for the running ones. Raise
 // [Kind.StopTimeout] for longer jobs. A lost lease or a crash cancels ctx immediately.
 //
-// handle returns its result as a change, or nil. If that change or its write fails, the attempts of at least the
-// next ten minutes in this process call only the change again. If handle or the change returns an error or
-// panics, the job is retried, with a delay that doubles from a second to an hour. A failing job is never
-// discarded. To give up, check [Job.Attempt], and return a change instead of an error.
+// handle returns its result as a change, or nil. If the changed value cannot be stored, as in an outage or if it
+// is too large, the attempts of at least the next ten minutes in this process call only the change again. If
+// handle or the change returns an error or panics, handle is called again, after a delay that doubles from a
+// second to an hour. A failing job is never discarded. To give up, check [Job.Attempt], and return a change
+// instead of an error.
 //
 // Call HandleJob before the member joins. It calls [State.EnableJobs]. [Client.Join] returns [ErrInvalid] if
 // the name is registered twice, or exceeds 64 bytes.

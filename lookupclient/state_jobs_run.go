@@ -34,11 +34,12 @@ func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err er
 		}
 	}
 
-	err = j.commitResult(ctx, token, result)
-	// After any failure, the next attempt need not repeat the handler's work, which may be costly. Even a change
-	// that has failed may succeed then, as when a request has made room in a full value.
+	isRefused, err := j.commitResult(ctx, token, result)
+	// If the result could not be stored, the next attempt need not repeat the handler's work, which may be costly.
+	// Even a result that is too large may fit then, once a request has made room. But a change may refuse its result
+	// because that is outdated, and only the handler can compute a new one.
 	switch isOwnFailure := errors.As(err, new(*jobs.HandlerError)); {
-	case err == nil:
+	case err == nil || isRefused:
 		kept.remove(token)
 	case !isKept || !isOwnFailure:
 		kept.add(token, result)
@@ -110,13 +111,14 @@ func (j *keyJobs[T]) updateFor(ctx, attempt context.Context, token string, chang
 // errTokenGone ends the commit of a result whose job was canceled, replaced or deleted in the meantime.
 var errTokenGone = errors.New("the row lacks the job's token")
 
-// commitResult stores a job's result, in the same write that removes the job.
+// commitResult stores a job's result, in the same write that removes the job. isRefused indicates that the
+// result's change has returned an error or panicked.
 //
 // A request may cancel the job in the same batch, before the job's context is canceled. So the context cannot
 // decide whether the result still counts. Instead, commitResult looks for the job's token inside the change.
-func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Change[T]) error {
+func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Change[T]) (isRefused bool, err error) {
 	var changed *T
-	_, err := j.store(ctx, func(v *T, h *jobs.Header) (*jobs.Header, error) {
+	_, err = j.store(ctx, func(v *T, h *jobs.Header) (*jobs.Header, error) {
 		job := h.Find(token)
 		if job == nil {
 			return nil, errTokenGone
@@ -126,19 +128,21 @@ func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Chan
 			return h, nil
 		}
 		changed = v
-		return j.applyJobChange(v, h, result)
+		next, err := j.applyJobChange(v, h, result)
+		isRefused = err != nil
+		return next, err
 	})
 	if errors.Is(err, errTokenGone) {
-		return nil
+		return false, nil
 	}
 	if errors.Is(err, ErrNotWritten) && changed != nil {
 		// If the store cannot encode the value, the result itself is at fault, and not the database. So the
 		// failure counts as the handler's, and gets its backoff.
 		if invalid := j.checkStorable(*changed); invalid != nil {
-			return invalid
+			return isRefused, invalid
 		}
 	}
-	return err
+	return isRefused, err
 }
 
 // checkStorable returns a [*jobs.HandlerError] if the store rejects a value before any I/O, as when it cannot
@@ -182,7 +186,7 @@ func (j *keyJobs[T]) callJobCode(f func() error) (err error) {
 }
 
 // keptResultTime is how long the result of a job is kept after its commit has failed. Each failure of the
-// database renews that time. A further failure of the change itself does not, because the result may never become
+// database renews that time. A further rejection of the value does not, because the result may never become
 // storable. The handler must then run again, so that it can give up.
 const keptResultTime = 10 * time.Minute
 

@@ -13,36 +13,42 @@ import (
 	"github.com/berth/berth/internal/jobs"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/sqlstate"
-	"github.com/berth/berth/placement"
 )
 
 // This file has the rows of TestJobs for needless costs: a repeated handler, a write, or an alarm.
 
-// Each result fails until a request has emptied the value.
-func testKeptResult(t *testing.T, k *noteKey) {
-	for text, fail := range map[string]noteChange{
-		"refused":       func(*note, *jobKey) error { return errors.New("refused") },
-		"panic: result": func(n *note, _ *jobKey) error { n.Lines = []string{"half"}; panic("result") },
-		"send":          func(_ *note, key *jobKey) error { return key.Send(placement.Identity{Kind: "note"}, "add", nil) },
-		"at most":       appendLine(strings.Repeat("x", sqlstate.ValueBytesMax)),
+// The result fits once a request has emptied the value.
+func testKeptResult(_ *testing.T, k *noteKey) {
+	half := strings.Repeat("x", sqlstate.ValueBytesMax/2)
+	k.onWork(func(context.Context, *noteJob) (noteChange, error) { return appendLine(half), nil })
+	k.change(appendLine(half))
+	k.change(schedule(jobOptions{}))
+	k.awaitError("at most")
+	time.Sleep(5 * time.Second)
+	k.want(1, half)
+	k.change(func(n *note, _ *jobKey) error { n.Lines = nil; return nil })
+	k.settle(half)
+	k.wantRuns(1)
+}
+
+// A change can refuse its result, as when the value has changed since the job's start. The handler must then
+// compute a new one, after the ordinary backoff.
+func testRefusedResult(t *testing.T, k *noteKey) {
+	for _, refuse := range []noteChange{
+		func(*note, *jobKey) error { return errors.New("outdated") },
+		func(n *note, _ *jobKey) error { n.Lines = []string{"half"}; panic("outdated") },
 	} {
 		k := k.newKey(t)
-		k.onWork(func(context.Context, *noteJob) (noteChange, error) {
-			return func(n *note, key *jobKey) error {
-				if len(n.Lines) > 0 {
-					return fail(n, key)
-				}
-				return appendLine("answer")(n, key)
-			}, nil
+		k.onWork(func(_ context.Context, job *noteJob) (noteChange, error) {
+			if job.Attempt == 1 {
+				return refuse, nil
+			}
+			return appendLine("answer"), nil
 		})
-		k.change(appendLine("full"))
 		k.change(schedule(jobOptions{}))
-		k.awaitError(text)
 		time.Sleep(5 * time.Second)
-		k.want(1, "full")
-		k.change(func(n *note, _ *jobKey) error { n.Lines = nil; return nil })
-		k.settle("answer")
-		k.wantRuns(1)
+		k.wantRuns(2)
+		k.want(0, "answer")
 	}
 }
 

@@ -48,6 +48,7 @@ var timedRows = []jobRow{
 	{"failing-handler", testFailingHandler},
 	{"ended-attempt", testEndedAttempt},
 	{"kept-result", testKeptResult},
+	{"refused-result", testRefusedResult},
 	{"unstorable-result", testUnstorableResult},
 	{"alarm-ends-with-entries", testAlarmEndsWithEntries},
 	{"deletion-empties-row", testDeletionEmptiesRow},

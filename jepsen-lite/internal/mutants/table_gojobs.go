@@ -32,6 +32,8 @@ func goJobMutants() []Mutant {
 			patch{run, "j.updateFor(callCtx, handling, ", "j.updateFor(callCtx, context.WithoutCancel(handling), "}),
 		mutant("result-not-kept", "a job runs again after the commit of its result has failed", rows,
 			patch{run, "		kept.add(token, result)\n", ""}),
+		mutant("refused-result-kept", "a job whose change has refused its result does not run again", rows,
+			patch{run, "err == nil || isRefused", "err == nil || isRefused && false"}),
 		mutant("handler-error-is-outage", "a failing handler is called every few seconds", rows,
 			patch{run, "			err = &jobs.HandlerError{Err: err}\n", ""}),
 		mutant("move-waits-for-job", "a job that ignores its context holds up its key's move", rows,

@@ -16,14 +16,14 @@ import { untilAborted } from "./turns.js";
 
 /**
  * How long a result is kept after its commit has failed. Each failure of the database renews that time. A further
- * failure of the change itself does not, because the result may never become storable. The job must then run again, so
+ * rejection of the value does not, because the result may never become storable. The job must then run again, so
  * that it can give up.
  */
 const RESULT_KEPT_MS = 10 * 60_000;
 
 /**
  * @typedef {ChangeWithKey<any> | undefined} Result
- * @typedef {{ owner: Owner, token: string, number: number, signal: AbortSignal, hasEnded: boolean }} Attempt
+ * @typedef {{ owner: Owner, token: string, number: number, signal: AbortSignal, hasEnded: boolean, isRefused: boolean }} Attempt
  *
  * @typedef {object} Parts what jobs and messages need of their State
  * @property {Keys} keys
@@ -65,7 +65,7 @@ export class Jobs {
    */
   async run(owner, token, number, signal) {
     /** @type {Attempt} */
-    const attempt = { owner, token, number, signal, hasEnded: false };
+    const attempt = { owner, token, number, signal, hasEnded: false, isRefused: false };
     try {
       // The key cannot move until this call has replied, so do not wait for a handler that ignores its signal.
       await Promise.race([this.#runAndCommit(attempt), untilAborted(signal)]);
@@ -163,7 +163,8 @@ export class Jobs {
       await store(attempt.owner, (row) => this.#finish(attempt, result, row));
     } catch (error) {
       if (error instanceof JobIsGone) return;
-      if (error instanceof StateError || !this.#uncommitted.has(attempt.token)) this.#keepUncommitted(attempt.token, result);
+      if (attempt.isRefused) this.#dropUncommitted(attempt.token);
+      else if (error instanceof StateError || !this.#uncommitted.has(attempt.token)) this.#keepUncommitted(attempt.token, result);
       // A StateError means that the write has failed. Any other error comes from the application's code, for example
       // from its option deadline.
       throw error instanceof StateError || error instanceof HandlerError ? error : new HandlerError(error);
@@ -188,7 +189,7 @@ export class Jobs {
     const header = row.header.without((entry) => entry.token === attempt.token);
     if (header === row.header) throw new JobIsGone();
     const removed = { text: row.text, header };
-    const finished = result ? this.#parts.changes.applyOfHandler(attempt.owner, result, removed) : removed;
+    const finished = result ? this.#parts.changes.applyOfHandler(attempt.owner, notingRefusal(attempt, result), removed) : removed;
     this.#parts.reports.finishing.add(attempt.token);
     return finished;
   }
@@ -211,6 +212,27 @@ export class Jobs {
     clearTimeout(this.#uncommitted.get(token)?.timer);
     this.#uncommitted.delete(token);
   }
+}
+
+/**
+ * Sets isRefused if a result's change throws. Such a result is not kept: the change may have found it outdated, and only
+ * the handler can compute a new one.
+ *
+ * @param {Attempt} attempt
+ * @param {ChangeWithKey<any>} change
+ * @returns {ChangeWithKey<any>}
+ */
+function notingRefusal(attempt, change) {
+  /** @type {ChangeWithKey<any>} */
+  const noting = (value, key) => {
+    try {
+      return change(value, key);
+    } catch (error) {
+      attempt.isRefused = true;
+      throw error;
+    }
+  };
+  return Object.defineProperty(noting, "length", { value: change.length }); // which decides whether it gets a key
 }
 
 /**

@@ -7,14 +7,16 @@ four rules:
    the write, because the agent's call to stop a canceled job can arrive too late. See _guard.
 2. The result is stored in the same write that removes the job, so it is applied only once. See
    _commit.
-3. If the result cannot be stored, for any reason, it is kept in memory, and the next attempt does
-   not repeat the job's side effects. See KeptResults.
+3. If the result cannot be stored, it is kept in memory, and the next attempt does not repeat the
+   job's side effects. See KeptResults. But a result whose change raises is dropped: the change may
+   have found it outdated, and only the job can compute a new one.
 4. An error of the user's functions is reported as is_handler_error, even if it is a StateError. The
    agent then waits longer than in an outage, because each attempt may repeat a costly side effect.
 """
 
 import inspect
-from collections.abc import Generator
+from collections.abc import Callable, Generator
+from functools import wraps
 from typing import Any
 
 from ._args import decode_args
@@ -77,7 +79,7 @@ class Attempt:
         return result
 
     def _commit(self, result: Any) -> Generator[Access, Any, None]:
-        change = None if result is None else self._kind.edit_of(result, is_request=False)
+        change = None if result is None else self._edit_of_result(result)
 
         def finish(content: Content) -> Content:
             header = content.header.draft()
@@ -97,11 +99,22 @@ class Attempt:
             # The error is then that of the write, so only _guard's own error counts.
             if error is self._lacks_token:
                 return
-            # Only a failure of the database renews the result's time. A change that fails may never
-            # succeed. The job must then run again, so that it can give up.
+            # Only a failure of the database renews the result's time. A value that is rejected may
+            # never become storable. The job must then run again, so that it can give up.
             if not self._request.is_handler_error:
                 self._kind.kept_results.keep(self._token, result)
             raise
+
+    def _edit_of_result(self, result: Callable[..., object]) -> Change:
+        @wraps(result)  # the result's own parameters decide whether it gets a Key
+        def dropping_if_refused(*arguments: object) -> object:
+            try:
+                return result(*arguments)
+            except Exception:
+                self._kind.kept_results.drop(self._token)
+                raise
+
+        return self._kind.edit_of(dropping_if_refused, is_request=False)
 
     def _prepare_update(self, function: Any) -> tuple[Change, Access]:
         """Returns the Change for a call of job.update, and the step that stores it."""

@@ -161,18 +161,13 @@ func (d *timed) run(token string) agentCall {
 // runWithoutHandler checks that a run succeeds without an attempt.
 func (d *timed) runWithoutHandler(token string) {
 	d.t.Helper()
-	d.awaitWithoutHandler(d.run(token)).wantSuccess()
-}
-
-// awaitWithoutHandler checks that a run ends without an attempt.
-func (d *timed) awaitWithoutHandler(r agentCall) agentCall {
-	d.t.Helper()
+	r := d.run(token)
 	d.eventually("the run has no reply", func() bool {
 		hasEnded := len(r.result) > 0
 		d.do("countAttempts").wantValue(*d.attempts)
 		return hasEnded
 	})
-	return r
+	r.wantSuccess()
 }
 
 func (d *timed) amend(amendments ...jobs.Amendment) agentCall {

@@ -191,13 +191,14 @@ func handlerFails(how step, pattern string) func(*timed) {
 	}
 }
 
-// The failure counts as the handler's, but the next attempt repeats only the change.
+// A change that throws has refused its result, so the next attempt calls the handler for a new one.
 func resultThrows(how step, pattern string) func(*timed) {
 	return func(d *timed) {
 		token := d.schedule(options{})
 		d.begin(token).end(appendItem("lost"), scheduleID("lost"), how).wantFailure(pattern, true)
-		d.awaitWithoutHandler(d.run(token)).wantFailure(pattern, true)
 		d.wantRow([]string{token})
+		d.begin(token).end(appendItem("a")).wantSuccess()
+		d.wantStored("a")
 	}
 }
 
