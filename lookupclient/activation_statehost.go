@@ -280,5 +280,9 @@ func (p privateActivation) Receive(ctx context.Context, d jobs.Delivery) (jobs.A
 		return jobs.Ack{}, fmt.Errorf("in the receiver's release, kind %s has no messages", a.Identity.Kind)
 	}
 	defer p.BeginStoredWork()()
-	return a.cell.receive(ctx, d)
+	ack, err := a.cell.receive(ctx, d)
+	if err == nil && ack.WaitsForReceiver() {
+		a.host().warnings.callbackFailed(jobs.WaitSummary, a.Identity, fmt.Errorf("from %s: %s", d.From, ack.Failure))
+	}
+	return ack, err
 }

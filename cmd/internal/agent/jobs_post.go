@@ -89,6 +89,8 @@ func (f *frontend) receive(ctx context.Context, a *lookupclient.Activation, d jo
 		return jobs.Ack{}, err
 	case reply.Ack == nil:
 		return jobs.Ack{}, errNoAck
+	case reply.Ack.WaitsForReceiver():
+		f.report.warn(jobs.WaitSummary, "identity", d.To, "from", d.From, "error", reply.Ack.Failure)
 	}
 	return *reply.Ack, nil
 }

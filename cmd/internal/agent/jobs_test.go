@@ -304,6 +304,24 @@ func TestMessages_WaitForReceiversRelease(t *testing.T) {
 	})
 }
 
+// The team of the receiver must deploy the handler, and may not see the sender's log.
+func TestMessages_ReceiverLogsMissingName(t *testing.T) {
+	runLab(t, func(l *lab) {
+		d := l.newJobsDatabase()
+		a1, a2 := d.newAgent("a1").start(), d.newAgent("a2")
+		a2.config.Routes = []string{"wallet=/wallets/{key}"}
+		a2.start().openState("a2", link.Hello{Kind: "wallet", Table: "wallets", HasJobs: true}, func(*fakeState, link.Frame) link.Frame {
+			return link.Frame{Ack: &jobs.Ack{Failure: "has no debit"}}
+		})
+		d.add(d.open(a1), a1.activate(&d.epochs, "1"), messageTo("wallet/x"), 0)
+		time.Sleep(9 * time.Second)
+		a2.stop()
+		if got := strings.Count(a2.log.String(), `identity=wallet/x from=doc/1 error="has no debit"`); got != 1 {
+			t.Errorf("got %d lines about the message, want 1:\n%s", got, a2.log.String())
+		}
+	})
+}
+
 func TestMessages_ClientsCannotSend(t *testing.T) {
 	runLab(t, func(l *lab) {
 		d := l.newJobsDatabase()
