@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 )
 
@@ -13,6 +14,7 @@ var ErrCrashed = errors.New("the job's process has ended")
 
 var (
 	errUnknownName = errors.New("this release has no job with that name: deploy one that has it, or cancel the job")
+	errInterrupted = errors.New("its process has crashed during this job, or has lost the key")
 	errKilled      = errors.New("its process has crashed again during this job, or has lost the key: the job may be the cause, as by using too much memory")
 )
 
@@ -24,6 +26,7 @@ type attempt struct {
 	history
 
 	hasBegunJob bool      // see beginJob
+	suspect     *suspect  // nil unless the job starts in a round of suspects
 	isRecorded  bool      // the row has Entry.Suspects for this start
 	retryAt     time.Time // after a failure whose delay the row does not have
 }
@@ -49,12 +52,15 @@ func (a *attempt) runJob(ctx context.Context) error {
 	isSuspect := a.entry.Suspects > 0 && !a.hasOutcome
 	suspects := allJobs
 	if isSuspect {
-		size, leave, err := q.runner.suspects.await(waiting, a.entry.Suspects)
-		defer leave()
+		if err := a.recordInterruption(ctx); err != nil {
+			return a.failToWrite(ctx, err)
+		}
+		suspect, err := q.runner.suspects.await(waiting, a.entry)
+		defer suspect.leave()
 		if err != nil {
 			return err
 		}
-		suspects = size
+		a.suspect, suspects = suspect, suspect.now
 	}
 	slot, err := q.runner.slots.take(waiting, slotGroup{size: RunningMax, kind: q.id.Kind, jobName: a.entry.Name})
 	if err != nil {
@@ -82,11 +88,22 @@ func (a *attempt) runJob(ctx context.Context) error {
 	return err
 }
 
+// recordInterruption gives a suspect an error, unless it has one. A listing then shows why the job waits, and a retry
+// keeps the job's idempotency key.
+func (a *attempt) recordInterruption(ctx context.Context) error {
+	// The libraries do not report a job's error, so it could be replaced here. errKilled says more.
+	if a.reason == "" && a.entry.Error == "" && a.entry.Suspects != 1 {
+		record := Amendment{Token: a.entry.Token, Error: errInterrupted.Error(), FailedAt: a.firstFailure()}
+		return a.queue.amend(ctx, record)
+	}
+	return nil
+}
+
 // recordStart stores that the job is about to run, as suspects.go describes. hasKilled indicates that the process
 // has crashed during the job's previous start, with no other suspect. That is a failure of its handler.
 func (a *attempt) recordStart(ctx context.Context, suspects int, hasKilled bool) error {
 	q, tries := a.queue, a.tries
-	record := Amendment{Token: a.entry.Token, Suspects: &suspects}
+	record := Amendment{Token: a.entry.Token, Suspects: &suspects, At: time.Now().UnixMilli()}
 	if hasKilled {
 		tries++
 		record.Error, record.FailedAt = shortText(errKilled), a.firstFailure()
@@ -113,24 +130,40 @@ func (a *attempt) recordStart(ctx context.Context, suspects int, hasKilled bool)
 	return nil
 }
 
-// callHandler runs the job. If a drain begins meanwhile, it removes the record of this start: the stop may abort
-// the job, and the key can then write no more, so the next owner would take the move for a crash.
+// callHandler runs the job, and meanwhile keeps the record of its start up to date.
 func (a *attempt) callHandler(ctx context.Context) error {
-	q, token := a.queue, a.entry.Token
 	if a.isRecorded {
-		removed := make(chan struct{})
-		keep := context.AfterFunc(q.draining, func() {
-			defer close(removed)
-			// If this write fails, the job only becomes a suspect.
-			_ = q.amend(ctx, Amendment{Token: token, Suspects: new(0), At: time.Now().UnixMilli()})
-		})
-		defer func() {
-			if !keep() {
-				<-removed // or it could overwrite the backoff of a failure
-			}
-		}()
+		var updating sync.WaitGroup
+		returned := make(chan struct{})
+		updating.Go(func() { a.updateRecord(ctx, returned) })
+		defer updating.Wait() // or an update could overwrite the backoff of a failure
+		defer close(returned)
 	}
-	return q.key.Run(ctx, token, a.tries+1)
+	return a.queue.key.Run(ctx, a.entry.Token, a.tries+1)
+}
+
+// updateRecord amends the record of a start until the handler has returned. If a write fails, the job only looks
+// more doubtful after a stop or a crash than it is.
+func (a *attempt) updateRecord(ctx context.Context, returned <-chan struct{}) {
+	q, token, began := a.queue, a.entry.Token, time.Now()
+	var outlived <-chan time.Time
+	if a.suspect != nil && a.suspect.before > isolated {
+		outlived = time.After(a.suspect.probation)
+	}
+	for {
+		select {
+		case <-returned:
+			return
+		case <-outlived:
+			_ = q.amend(ctx, Amendment{Token: token, Suspects: new(a.suspect.before), At: began.UnixMilli()})
+			a.suspect.endProbation()
+		// The stop may abort the job, and the key can then write no more, so the next owner would take the move for a
+		// crash.
+		case <-q.draining.Done():
+			_ = q.amend(ctx, Amendment{Token: token, Suspects: new(0), At: time.Now().UnixMilli()})
+			return
+		}
+	}
 }
 
 // awaitRelease handles a job for whose name this release has no handler.

@@ -39,8 +39,8 @@ type Entry struct {
 	Error string          `json:"error,omitempty"` // of the last failure, whatever its cause
 	// FailedAt is the time of the first failure, in Unix milliseconds.
 	FailedAt int64 `json:"failedAt,omitempty"`
-	// Suspects is set while a recorded start of a job has no outcome. It is the number of jobs, including this
-	// one, among which the cause of a crash would be sought. See suspects.go.
+	// Suspects is set while a recorded start of a job has no outcome. The lower it is, the more a crash
+	// would point at this job. See suspects.go.
 	Suspects int `json:"suspects,omitempty"`
 
 	To    string `json:"to,omitempty"`    // the receiver, as kind/key

@@ -21,7 +21,7 @@ func IdempotencyKey(token string) string {
 
 // WithJob returns the header with a new job, which replaces any job with the same ID.
 //
-// If the replaced job has failed or crashed, and the new one has the same name and arguments, the new one is a retry. The
+// If the replaced job has failed, and the new one has the same name and arguments, the new one is a retry. The
 // failed attempt may have had its side effect, so the retry keeps the [IdempotencyKey]. Its whole token is still
 // new, so that a running attempt of the replaced job can store nothing.
 func (h *Header) WithJob(job Entry) *Header {
@@ -33,7 +33,7 @@ func (h *Header) WithJob(job Entry) *Header {
 		return h.With(job)
 	}
 	replaced := &h.entries[i].Entry
-	hasFailed := replaced.Tries > 0 || replaced.Error != "" || replaced.Suspects > 0 || strings.Contains(replaced.Token, retrySeparator)
+	hasFailed := replaced.Tries > 0 || replaced.Error != "" || strings.Contains(replaced.Token, retrySeparator)
 	if hasFailed && replaced.Name == job.Name && bytes.Equal(replaced.Args, job.Args) {
 		job.Token += retrySeparator + IdempotencyKey(replaced.Token)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/bits"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -38,6 +39,51 @@ func TestSeededTiming(t *testing.T) {
 					r.check()
 				})
 			}
+		})
+	}
+}
+
+// Jobs that kill their process delay their neighbours by the search for them, which does not depend on how long those
+// neighbours run. The second killer arrives during that search.
+func TestSeededCrashes(t *testing.T) {
+	const jobTime, searchTimeMax = 9 * time.Minute, 8 * time.Minute
+	seed := testseed.Get(t)
+	for number := range uint64(longtest.Rounds(100, 4)) {
+		runWorld(t, func(w *world) {
+			w.random = rand.New(rand.NewPCG(seed, number))
+			l := newCrashLab(w, 10*time.Millisecond+w.upTo(2*time.Second), jobTime)
+			others := make([]string, 10+w.intN(50))
+			for i := range others {
+				others[i] = w.schedule(fmt.Sprint("chat/", i), "work", 0)
+			}
+			killers := []string{w.schedule("chat/killer", "killer", 0)}
+			if number%2 == 1 {
+				pass(w.upTo(30 * time.Second))
+				killers = append(killers, w.schedule("chat/killer2", "killer", 0))
+			}
+
+			// Each of the second killer's first two crashes can isolate a healthy job, which runs after the others.
+			mayBeLate := 2 * (len(killers) - 1)
+			pass(searchTimeMax + jobTime)
+			if got := len(w.observed(Done)); got < len(others)-mayBeLate {
+				w.Errorf("got %d results of %d after the search, want at most %d fewer", got, len(others), mayBeLate)
+			}
+			pass(time.Duration(mayBeLate) * jobTime)
+			want(w, "neighbours that have finished", len(w.observed(Done)), len(others))
+			pass(time.Hour)
+			counted := 0
+			for _, token := range killers {
+				want(w, "a killer can give up", l.lastAttempt(token) > 5, true)
+				counted += l.lastAttempt(token)
+			}
+			for _, token := range others {
+				want(w, "the attempt of a healthy job", l.lastAttempt(token), 1)
+			}
+			w.locked(func() {
+				if got, limit := l.crashes-counted, len(killers)*(bits.Len(uint(len(others)))+3); got > limit {
+					w.Errorf("got %d crashes that do not count among %d jobs, want at most %d", got, len(others), limit)
+				}
+			})
 		})
 	}
 }

@@ -102,3 +102,40 @@ func TestJob_LongSuspectDelaysOthersBriefly(t *testing.T) {
 		w.locked(func() { want(w, "running jobs", len(l.attempts), 4) })
 	})
 }
+
+// The interrupted start may have had its side effect. A start that is only recorded is no failure, and the job that
+// replaces it needs its own side effect.
+func TestJob_RetryAfterCrashKeepsToken(t *testing.T) {
+	runWorld(t, func(w *world) {
+		w.job = takes(time.Hour)
+		job := Entry{Token: NewToken(0), Name: "work", ID: "a", At: time.Now().UnixMilli()} // of an earlier owner
+		w.change(chat, func(r *row) { r.header = *r.header.With(job) })
+		keepsToken := func() bool {
+			replacement, header := job, w.row(chat).header
+			replacement.Token = NewToken(2)
+			return IdempotencyKey(header.WithJob(replacement).Entries()[0].Token) == job.Token
+		}
+		want(w, "the record of the start", w.firstEntry(chat).Suspects, allJobs)
+		want(w, "the replacement of a running job keeps its token", keepsToken(), false)
+
+		w.crash()
+		w.owner(chat).alarm()
+		pass(gatherTime / 2)
+		want(w, "a retry keeps its token after a crash", keepsToken(), true)
+	})
+}
+
+// The usual crash has no culprit, as when a machine fails. Its jobs must not pay for the search for one.
+func TestJob_HealthySuspectsRestartInTwoRounds(t *testing.T) {
+	runWorld(t, func(w *world) {
+		const jobs, jobTime = 200, 20 * time.Second
+		newCrashLab(w, 0, jobTime)
+		w.change(chat, func(r *row) {
+			for range jobs {
+				r.amend(Amendment{Token: r.schedule("work", 0), Suspects: new(allJobs)})
+			}
+		})
+		pass(gatherTime + 2*jobTime + 5*time.Second)
+		want(w, "results", len(w.observed(Done)), jobs)
+	})
+}

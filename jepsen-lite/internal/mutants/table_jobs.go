@@ -54,6 +54,14 @@ var runnerRules = []jobRule{
 		"attempt.go", "isSuspect && a.entry.Suspects == 1", "isSuspect",
 	},
 	{
+		"suspects-wait-for-results", "each round of suspects delays the next by the whole time of its jobs", "TestSeededCrashes",
+		"attempt.go", "\t\t\ta.suspect.endProbation()\n", "",
+	},
+	{
+		"crash-leaves-no-error", "the retry of a job that a crash has interrupted gets another idempotency key", "TestJob_RetryAfterCrashKeepsToken",
+		"attempt.go", "if a.reason == \"\" &&", "if false &&",
+	},
+	{
 		"retry-not-recorded", "a side effect repeats throughout an outage of the database", "TestJob_WaitsForDatabase",
 		"attempt.go", "a.mayStartUnrecorded, a.hasOutcome = false, false", "a.hasOutcome = false",
 	},
@@ -246,7 +254,7 @@ var messageRules = []jobRule{
 	},
 	{
 		"delivery-escapes-html", "escapes make a delivery too large to arrive", "TestPost_DeliversFullHeader",
-		"post.go", "SetEscapeHTML(false)", "SetEscapeHTML(true)",
+		"envelope.go", "EscapeForHTML(false)", "EscapeForHTML(true)",
 	},
 }
 

@@ -199,7 +199,7 @@ export class Key {
  * @param {Fields} replaced
  */
 function isRetry(job, replaced) {
-  const hasFailed = Boolean(replaced.tries || replaced.error || replaced.suspects) || replaced.t.includes(RETRY_SEPARATOR);
+  const hasFailed = Boolean(replaced.tries || replaced.error) || replaced.t.includes(RETRY_SEPARATOR);
   return hasFailed && job.name === replaced.name && job.args === replaced.args;
 }
 

@@ -189,6 +189,6 @@ def _required_parameters(function: object) -> tuple[str, ...]:
 
 def _is_retry(job: Entry, replaced: Entry) -> bool:
     """Reports whether a new job retries the job that it replaces."""
-    has_failed = any(replaced.get(field) for field in ("tries", "error", "suspects"))
+    has_failed = any(replaced.get(field) for field in ("tries", "error"))
     is_same = job["name"] == replaced["name"] and job.get("args") == replaced.get("args")
     return (has_failed or RETRY_SEPARATOR in replaced["t"]) and is_same

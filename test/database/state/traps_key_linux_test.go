@@ -201,4 +201,14 @@ func retryKeepsToken(d *timed) {
 	if afterCancel := failOnce(800); other == first || afterCancel == other {
 		d.t.Errorf("got the tokens %s, %s for other arguments and %s after cancel, want three", first, other, afterCancel)
 	}
+
+	// The record of a start is no failure. After a crash, the runner also stores an error, but counts no attempt.
+	keepsTokenAfter := func(amendment jobs.Amendment) bool {
+		amendment.Token = d.schedule(options{"id": "b"})
+		d.amend(amendment).wantSuccess()
+		defer func() { d.change(cancelJob("b")).wantSuccess() }()
+		return jobs.IdempotencyKey(d.schedule(options{"id": "b"})) == amendment.Token
+	}
+	d.wantEqual("the replacement of a running job keeps its token", keepsTokenAfter(jobs.Amendment{Suspects: new(7)}), false)
+	d.wantEqual("a retry keeps its token after a crash", keepsTokenAfter(jobs.Amendment{Suspects: new(7), Error: "crashed"}), true)
 }
