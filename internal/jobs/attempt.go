@@ -147,7 +147,8 @@ func (a *attempt) callHandler(ctx context.Context) error {
 func (a *attempt) updateRecord(ctx context.Context, returned <-chan struct{}) {
 	q, token, began := a.queue, a.entry.Token, time.Now()
 	var outlived <-chan time.Time
-	if a.suspect != nil && a.suspect.before > isolated {
+	// The only suspect has no probation, or a culprit that crashes a little later each time would never be counted.
+	if a.suspect != nil && a.suspect.now > 1 {
 		outlived = time.After(a.suspect.probation)
 	}
 	for {
