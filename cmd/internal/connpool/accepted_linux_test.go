@@ -26,8 +26,16 @@ func TestAcceptedInode(t *testing.T) {
 			if got := AcceptedInode(agent); got != 0 {
 				t.Errorf("got inode %d before Accept, want 0", got)
 			}
+			_, err = agent.Write([]byte("GET"))
+			must(err)
+			if !IsUnaccepted(agent) {
+				t.Error("IsUnaccepted is false before Accept")
+			}
 			service, err := listener.Accept()
 			must(err)
+			if IsUnaccepted(agent) {
+				t.Error("IsUnaccepted is true after Accept, for a request that is only unread")
+			}
 			defer func() { _ = service.Close() }()
 			file, err := service.(interface{ File() (*os.File, error) }).File()
 			must(err)

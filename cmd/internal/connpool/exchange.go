@@ -143,11 +143,14 @@ func (x *exchange) finish(complete bool) {
 	}
 	x.conn = nil
 	ended := complete && x.upload.awaitRest(x.ctx) && c.writer.err == nil
-	if !x.stopWatch() || !ended {
+	switch {
+	case !x.stopWatch() || !ended:
 		c.close()
-		return
-	}
-	if !x.keepAlive || !c.pool.put(c) {
+		c.pool.replace()
+	case !x.keepAlive:
+		c.retire()
+		c.pool.replace()
+	case !c.pool.put(c):
 		c.retire()
 	}
 }

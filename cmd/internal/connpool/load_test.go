@@ -38,6 +38,7 @@ func (l load) run(t *testing.T, start service) (r loadResult) {
 		p, serve := newScriptedPool(), start()
 		p.Timeout = time.Minute
 		p.Unread = func(conn net.Conn) int { return int(conn.(*queuedPipe).unread.Load()) }
+		p.IsUnaccepted = func(conn net.Conn) bool { return !conn.(*queuedPipe).isAccepted.Load() }
 		p.Dial = func(context.Context, string, string) (net.Conn, error) {
 			p.dials.Add(1)
 			near, far := net.Pipe()
@@ -101,6 +102,7 @@ func eventLoop(work time.Duration) service {
 		return func(near *queuedPipe, far net.Conn) {
 			listener <- struct{}{}
 			loop <- struct{}{}
+			near.isAccepted.Store(true)
 			<-loop
 			<-listener
 			serveRequests(far, func() {
@@ -119,6 +121,7 @@ func threadPool(size int, work time.Duration) service {
 		threads := make(chan struct{}, size)
 		return func(near *queuedPipe, far net.Conn) {
 			threads <- struct{}{}
+			near.isAccepted.Store(true)
 			near.unread.Store(0)
 			serveRequests(far, func() { time.Sleep(work) })
 			<-threads
@@ -135,6 +138,17 @@ func TestPool_KeepsConnectionsToBusyEventLoop(t *testing.T) {
 		if want := 3 * l.callers; got.dials > want {
 			t.Errorf("%+v: got %d connections for %d requests, want at most %d", l, got.dials, got.requests, want)
 		}
+	}
+}
+
+// The callers send twice as many requests as the service can serve.
+func TestPool_BacklogOfEventLoopCostsFewConnections(t *testing.T) {
+	got := load{callers: 2000, pause: time.Second, percentPosts: 100}.run(t, eventLoop(time.Millisecond))
+	if want := got.requests / 10; got.dials > want {
+		t.Errorf("got %d connections for %d requests, want at most %d", got.dials, got.requests, want)
+	}
+	if want := 3 * time.Second; got.slowest > want {
+		t.Errorf("got a request that took %v, want at most %v", got.slowest, want)
 	}
 }
 

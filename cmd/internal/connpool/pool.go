@@ -25,6 +25,8 @@ type Pool struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Unread is usually [Unread].
 	Unread func(net.Conn) int
+	// IsUnaccepted is usually [IsUnaccepted].
+	IsUnaccepted func(net.Conn) bool
 	// Timeout limits each wait for the service, until the response's headers have arrived.
 	Timeout time.Duration
 	// OnStrayBytes reports that reuse has ended. It must not block.
@@ -41,6 +43,7 @@ type Pool struct {
 	restWasClean bool // a connection has rested, and got no body
 	keepAlive    keepAlive
 	backlog      backlog
+	queue        queue
 	unread       map[net.Conn]time.Time // new connections, and by when the service should read each
 	crowdedUntil time.Time
 }
@@ -53,7 +56,10 @@ func (p *Pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	c, usable := p.pop(repeatable || req.Close)
+	c, usable, err := p.take(ctx, repeatable, req.Close)
+	if err != nil {
+		return nil, err
+	}
 	// A service that closes with unread data loses what it has not sent. A new connection has no
 	// delayed acknowledgments that hold a response back.
 	if c != nil && (!p.check(c) || req.Close || !usable) {
@@ -91,6 +97,7 @@ func (p *Pool) dialAndSend(req *http.Request, retry bool) (*http.Response, error
 	if err != nil {
 		return nil, err
 	}
+	p.watch(socket)
 	c := newConn(p, socket)
 	resp, err := c.roundTrip(req, p.Track(socket, 0))
 	if retry && isServiceFailure(req.Context(), err) && !c.hasReceived() {

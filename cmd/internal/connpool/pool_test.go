@@ -50,7 +50,7 @@ func newScriptedPool(responses ...string) *scriptedPool {
 		}
 	}
 	p.Timeout, p.OnStrayBytes = time.Second, func(error) {}
-	p.Unread = Unread
+	p.Unread, p.IsUnaccepted = Unread, func(net.Conn) bool { return false }
 	p.Dial = func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		p.dials.Add(1)

@@ -24,7 +24,7 @@ func TestPool_AcknowledgesPartialResponse(t *testing.T) {
 		_, _ = io.WriteString(w, "a")
 	}))
 	defer service.Close()
-	p := &Pool{Timeout: time.Minute, Dial: func(context.Context, string, string) (net.Conn, error) {
+	p := &Pool{Timeout: time.Minute, IsUnaccepted: IsUnaccepted, Dial: func(context.Context, string, string) (net.Conn, error) {
 		return net.Dial("tcp", service.Listener.Addr().String())
 	}}
 	resp, err := p.RoundTrip(httptest.NewRequest("GET", "/", nil))
@@ -52,7 +52,7 @@ func TestPool_CloseFreesPortAndLosesNoData(t *testing.T) {
 		}
 		defer func() { _ = listener.Close() }()
 		var near, far net.Conn
-		p := &Pool{Timeout: time.Minute, Unread: Unread}
+		p := &Pool{Timeout: time.Minute, IsUnaccepted: IsUnaccepted, Unread: Unread}
 		p.Dial = func(context.Context, string, string) (_ net.Conn, err error) {
 			if near, err = net.Dial("tcp", listener.Addr().String()); err != nil {
 				return nil, err

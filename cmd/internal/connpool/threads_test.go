@@ -17,7 +17,8 @@ import (
 // queuedPipe is a connection whose request is unread until the service has a thread for it.
 type queuedPipe struct {
 	net.Conn
-	unread atomic.Int64
+	unread     atomic.Int64
+	isAccepted atomic.Bool
 }
 
 // loadWithoutReuse sends 100 requests from each client to a service with a thread for each

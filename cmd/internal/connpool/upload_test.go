@@ -18,7 +18,7 @@ import (
 
 // newPipePool returns a pool that calls serve for the first request of each connection.
 func newPipePool(t *testing.T, serve func(net.Conn, *http.Request)) *Pool {
-	return &Pool{Timeout: time.Minute, Unread: Unread, Dial: func(context.Context, string, string) (net.Conn, error) {
+	return &Pool{Timeout: time.Minute, IsUnaccepted: IsUnaccepted, Unread: Unread, Dial: func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		go func() {
 			if req, err := http.ReadRequest(bufio.NewReader(far)); err != nil {
