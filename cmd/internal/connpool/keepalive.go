@@ -15,6 +15,10 @@ const longIdle = idleTimeout / 2
 // recent connection, so those that POSTs have passed over stay idle until they expire. If the
 // service seems to lack threads, one of them stays as a probe; see [Pool.chooseProbe].
 //
+// The longer limit applies only to connections whose responses have arrived together, as those of a
+// shared statement do. At such a load, POSTs already follow each other on a connection. A lighter load
+// gains little from the longer limit, and would only get its risk.
+//
 // The pool's mutex guards all fields.
 type keepAlive struct {
 	isLong bool // a connection has stayed open for idleTimeout
@@ -37,9 +41,10 @@ func (k *keepAlive) recordCheck(idle time.Duration, err error) {
 	}
 }
 
-// idleLimit returns the limit for a connection whose last response arrived at lastRead.
-func (k *keepAlive) idleLimit(lastRead time.Time) time.Duration {
-	if k.isLong && !k.isUnreliable && lastRead.After(k.announcedClose) {
+// idleLimit returns the limit for an idle connection.
+func (k *keepAlive) idleLimit(c *conn) time.Duration {
+	keepsConnections := k.isLong && !k.isUnreliable
+	if keepsConnections && c.isInRush && c.lastRead.After(k.announcedClose) {
 		return longIdle
 	}
 	return shortIdle

@@ -132,13 +132,28 @@ func TestPost_ReusesForLongerOnceServiceKeepsConnections(t *testing.T) {
 	for idle, want := range map[time.Duration]bool{20 * time.Millisecond: true, 499 * time.Millisecond: true, 500 * time.Millisecond: false} {
 		withKeepAlive(t, time.Minute, func(t *testing.T, p *scriptedPool) {
 			p.leaveIdle(t, "/")
-			p.post(t, "/")
+			p.postTogether(t, 2)
 			time.Sleep(idle)
 			if got := p.post(t, "/"); got != want {
 				t.Errorf("after %v: got a reused connection: %v, want %v", idle, got, want)
 			}
 		})
 	}
+}
+
+// A service may close a connection when work fails that has followed the response, as uvicorn does. Under a
+// light load, a longer reuse would save little, and would fail the next POST.
+func TestPost_LightLoadGetsNewConnection(t *testing.T) {
+	withKeepAlive(t, time.Minute, func(t *testing.T, p *scriptedPool) {
+		p.postTogether(t, 2)
+		time.Sleep(2 * idleTimeout)
+		p.post(t, "/")
+		p.post(t, "/close")
+		time.Sleep(50 * time.Millisecond)
+		if p.post(t, "/") {
+			t.Error("got a reused connection, want a new one")
+		}
+	})
 }
 
 // The responses to requests that share a statement arrive together, and so do the next requests. A busy
@@ -244,7 +259,7 @@ func TestPost_UnannouncedCloseEndsLongerReuse(t *testing.T) {
 				p.leaveIdle(t, path)
 				time.Sleep(reusePause)
 			}
-			p.post(t, "/")
+			p.postTogether(t, 2)
 			if !p.post(t, "/") {
 				t.Errorf("after %q: got a new connection, want the one that has just been used", paths)
 			}
