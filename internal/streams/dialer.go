@@ -37,9 +37,9 @@ type Dialer struct {
 	// Renewed certificates thus take effect without ending a stream.
 	ReuseMax     time.Duration
 	FilesVersion func() uint64
-	// Lanes is over how many connections the streams to one address are spread. It must be positive. Up to
-	// that many streams have a connection each, and further streams need no handshake.
-	Lanes int
+	// Lanes returns over how many connections the streams to the peer of a new connection are spread, as
+	// [LanesFor] does. Up to that many streams have a connection each, and further streams need no handshake.
+	Lanes func(net.Conn) int
 
 	lanes   lanes
 	mu      sync.Mutex
@@ -59,7 +59,7 @@ type connection struct {
 // Dial returns a stream to address, or a connection of its own if the peer has no streams. It has the
 // signature of [net/http.Transport.DialTLSContext].
 func (d *Dialer) Dial(ctx context.Context, _, address string) (net.Conn, error) {
-	at := d.lanes.take(address, d.Lanes)
+	at := d.lanes.take(address)
 	conn, err := d.dial(ctx, at)
 	if stream, ok := conn.(*Stream); ok {
 		stream.AfterClose(func() { d.lanes.release(at) })
@@ -157,6 +157,7 @@ func (d *Dialer) connect(ctx context.Context, c *connection, at lane, waited tim
 	if h.session == nil {
 		d.forget(at, c)
 	} else {
+		d.lanes.widen(at, d.Lanes(h.session.conn))
 		context.AfterFunc(h.session.broken, func() { d.forget(at, c) })
 	}
 	return h, err

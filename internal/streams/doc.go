@@ -16,7 +16,7 @@
 //     that was already dead, frozen or stopping (dialer.go).
 //   - Data that has arrived can still be read after the connection has broken, and a write to a stream that
 //     the peer has closed fails (stream.go).
-//   - Under a light load, a lost packet or a large transfer delays no other stream (lanes.go).
+//   - A distant peer gets more connections, so that a lost packet delays few streams (lanes.go).
 //   - On a shared connection, a large transfer does not queue up ahead of small requests (queue.go).
 //   - A stopping server delivers its last responses before the process exits (session.go).
 package streams

@@ -1,13 +1,23 @@
 package streams
 
 import (
+	"net"
 	"testing"
 	"testing/synctest"
+	"time"
 )
+
+func TestLanes_GrowWithTheRoundTrip(t *testing.T) {
+	for roundTrip, want := range map[time.Duration]int{0: 1, 500 * time.Microsecond: 1, 20 * time.Millisecond: 20, time.Second: 32} {
+		if got := lanesAt(roundTrip); got != want {
+			t.Errorf("a round trip of %v: got %d lanes, want %d", roundTrip, got, want)
+		}
+	}
+}
 
 func TestLanes_StreamTakesTheEmptiest(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, n *network) {
-		n.dialer.Lanes = 3
+		n.dialer.Lanes = func(net.Conn) int { return 3 }
 		var clients []*Stream
 		for range 6 {
 			client, _ := n.pair()
@@ -30,7 +40,7 @@ func TestLanes_StreamTakesTheEmptiest(t *testing.T) {
 func TestLanes_DialReplacesOnlyItsOwnConnection(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, n *network) {
 		const count = 2 * triesMax
-		n.dialer.Lanes = count
+		n.dialer.Lanes = func(net.Conn) int { return count }
 		for range count {
 			n.pair()
 		}

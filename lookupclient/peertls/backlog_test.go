@@ -70,11 +70,11 @@ func unsharedTransport(trust *Trust) *http.Transport {
 	return transport
 }
 
-// connectionsFor returns how many connections a transport makes for that many concurrent requests.
-func connectionsFor(t *testing.T, requests int) int64 {
+func TestTransport_BacklogNeedsFewHandshakes(t *testing.T) {
+	const backlog = 500
 	f := newFleet(t)
 	var arrived sync.WaitGroup
-	arrived.Add(requests)
+	arrived.Add(backlog)
 	url, port := startServer(t, f.owner.Listener, func(http.ResponseWriter, *http.Request) {
 		arrived.Done()
 		arrived.Wait() // so that no request can reuse the connection of another
@@ -82,25 +82,13 @@ func connectionsFor(t *testing.T, requests int) int64 {
 	client := clientOf(t, f.caller.Transport())
 
 	var served sync.WaitGroup
-	for range requests {
+	for range backlog {
 		served.Go(func() { _ = must(client.Post(url, "", nil)).Body.Close() })
 	}
 	served.Wait()
-	return port.accepted.Load()
-}
 
-func TestTransport_BacklogNeedsFewHandshakes(t *testing.T) {
-	// 32 are enough, but a stall of the machine can replace each of them.
-	const backlog, want = 500, 64
-	if got := connectionsFor(t, backlog); got > want {
-		t.Errorf("a backlog of %d requests needed %d handshakes, want at most %d", backlog, got, want)
-	}
-}
-
-// On a link that loses packets, a small request would wait for a large transfer on the same connection.
-func TestTransport_LightLoadSharesNoConnection(t *testing.T) {
-	const requests = 32
-	if got := connectionsFor(t, requests); got != requests {
-		t.Errorf("%d concurrent requests had %d connections, want one each", requests, got)
+	// One is enough, but each stall of the machine can add another.
+	if got := port.accepted.Load(); got > 5 {
+		t.Errorf("a backlog of %d requests needed %d handshakes, want at most 5", backlog, got)
 	}
 }

@@ -41,9 +41,9 @@ func (r *Relay) WantFewHandshakes(t *testing.T, send Send) {
 	r.serveBacklog(t, send, func() { time.Sleep(settleTime) })
 	r.connecting.Unlock()
 	time.Sleep(settleTime) // for dials that were only postponed
-	// The forwarder spreads its requests over 32 connections, and a stall of half a second can replace some.
-	if opened := r.accepted.Load() - before; opened > 64 {
-		t.Errorf("a backlog of %d requests opened %d connections, want at most 64", requests, opened)
+	// None is needed, but each stall of half a second adds one.
+	if opened := r.accepted.Load() - before; opened > 5 {
+		t.Errorf("a backlog of %d requests opened %d connections, want at most 5", requests, opened)
 	}
 }
 
