@@ -105,7 +105,7 @@ func (d *frozenDatabase) loadID(query string) (driver.Rows, error) {
 	}
 	rows, err := d.find(query, "identity", []driver.NamedValue{{Value: "berth-table-id"}})
 	if len(rows) == 0 {
-		return nil, errors.Join(err, sql.ErrNoRows)
+		return &oneRow{int64(0)}, err // the query turns a missing row into 0
 	}
 	return &oneRow{int64(rows[0]["version"].(float64))}, nil // an ID is below 2⁵³
 }
