@@ -36,6 +36,7 @@ func TestEncodeArgs(t *testing.T) {
 			Amount int
 		}
 		locked struct {
+			//lint:ignore U1000 only the encoder's check looks at it
 			mu     sync.Mutex
 			Amount int
 			Cache  money `json:"-"`

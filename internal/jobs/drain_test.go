@@ -29,7 +29,7 @@ func TestDrain_MovesInsteadOfStarting(t *testing.T) {
 		want(w, "is idle before the alarm is set", isClosed(idle), false)
 		pass(time.Second)
 		want(w, "is idle", isClosed(idle), true)
-		want(w, "moves", fmt.Sprint(w.moves), fmt.Sprint([]time.Time{wakeAt}))
+		want(w, "moves", fmt.Sprint(w.movesSoFar()), fmt.Sprint([]time.Time{wakeAt}))
 		want(w, "results", len(w.row(chat).results), 0)
 	})
 }
@@ -44,7 +44,7 @@ func TestDrain_MovesAfterResult(t *testing.T) {
 		pass(1100 * time.Millisecond)
 		want(w, "is idle", isClosed(idle), true)
 		want(w, "results", len(w.row(chat).results), 1)
-		want(w, "moves", len(w.moves), 1)
+		want(w, "moves", len(w.movesSoFar()), 1)
 	})
 }
 
@@ -62,7 +62,7 @@ func TestQueueDrain_FinishesOnlyRunningJobs(t *testing.T) {
 		pass(time.Minute)
 		want(w, "results", len(w.row(chat).results), 1)
 		want(w, "results of another key", len(w.row(wallet).results), 1)
-		want(w, "moves", len(w.moves), 0)
+		want(w, "moves", len(w.movesSoFar()), 0)
 	})
 }
 
@@ -74,11 +74,11 @@ func TestDrain_WaitsForRunningJob(t *testing.T) {
 		w.runner.Drain()
 		w.schedule(chat, "work", time.Second)
 		pass(4 * time.Second)
-		want(w, "moves during the job", len(w.moves), 0)
+		want(w, "moves during the job", len(w.movesSoFar()), 0)
 		pass(time.Minute)
 		want(w, "results", len(w.row(chat).results), 1)
 		want(w, "aborts", len(w.observed(Aborted)), 0)
-		want(w, "moves", len(w.moves), 1)
+		want(w, "moves", len(w.movesSoFar()), 1)
 	})
 }
 
@@ -93,7 +93,7 @@ func TestDrain_EndsWaitForSlot(t *testing.T) {
 		want(w, "a key that only waits is drained", isClosed(w.owner("chat/drained").queue.Drain()), true)
 		w.runner.Drain()
 		pass(time.Second)
-		want(w, "moves", len(w.moves), 1)
+		want(w, "moves", len(w.movesSoFar()), 1)
 		pass(time.Minute)
 		want(w, "results", len(w.observed(Done)), RunningMax)
 	})

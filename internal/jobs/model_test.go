@@ -155,6 +155,11 @@ func (w *world) locked(f func()) {
 	f()
 }
 
+func (w *world) movesSoFar() (moves []time.Time) {
+	w.locked(func() { moves = slices.Clone(w.moves) })
+	return moves
+}
+
 func (w *world) intN(n int) (i int) {
 	w.locked(func() { i = w.random.IntN(n) })
 	return i
