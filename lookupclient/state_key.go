@@ -97,19 +97,19 @@ func (k *Key) schedule(name string, options JobOptions) (err error) {
 	return k.grow(k.header.WithJob(job))
 }
 
-// Cancel removes the job with an ID. If there is no such job, it removes the jobs that have that name and no ID.
-// If a removed job is running, its context is canceled, and its result is not stored.
+// Cancel removes the job with an ID, if there is one. If the job is running, its context is canceled, and its
+// result is not stored.
 //
-// Nothing needs to match. But if the only matches are jobs that have that name and another ID, they would still
-// run, so the change fails with [ErrInvalid].
-func (k *Key) Cancel(idOrName string) {
+// If no job has that ID, but one has that name, that job would still run, so the change fails with [ErrInvalid].
+func (k *Key) Cancel(id string) {
 	k.checkOpen()
-	if idOrName == "" {
+	if id == "" {
 		return
 	}
 	var ok bool
-	if k.header, ok = k.header.WithCanceled(idOrName); !ok {
-		_ = k.record("cancel", idOrName, fmt.Errorf("%w: each job with that name has an ID; pass the ID", ErrInvalid))
+	if k.header, ok = k.header.WithCanceled(id); !ok {
+		const problem = "that is the name of a job, and no job's ID; schedule the job with an ID that is no job's name, and pass that ID"
+		_ = k.record("cancel", id, fmt.Errorf("%w: %s", ErrInvalid, problem))
 	}
 }
 

@@ -40,15 +40,12 @@ func (h *Header) WithJob(job Entry) *Header {
 	return h.WithoutID(job.ID).With(job)
 }
 
-// WithCanceled returns the header without the job that has an ID. If there is no such job, it removes the jobs that
-// have that name and no ID. ok is false if it has removed nothing, although jobs with other IDs have that name.
-func (h *Header) WithCanceled(idOrName string) (_ *Header, ok bool) {
-	if next := h.WithoutID(idOrName); next != h {
+// WithCanceled returns the header without the job that has an ID. ok is false if no job has that ID, but one has
+// that name. The caller may have meant that job, or a job that has finished, so no result would be right for both.
+func (h *Header) WithCanceled(id string) (_ *Header, ok bool) {
+	if next := h.WithoutID(id); next != h {
 		return next, true
 	}
-	hasName := func(e *Entry) bool { return !e.IsMessage() && e.Name == idOrName }
-	if next := h.without(func(e *Entry) bool { return hasName(e) && e.ID == "" }); next != h {
-		return next, true
-	}
+	hasName := func(e *Entry) bool { return !e.IsMessage() && e.Name == id }
 	return h, h.without(hasName) == h
 }

@@ -16,20 +16,19 @@ import (
 
 // This file has the rows of TestJobs for the calls of a Key, and for arguments.
 
-func cancelJobs(idOrName string) noteChange {
-	return func(_ *note, key *jobKey) error { key.Cancel(idOrName); return nil }
+func cancelJobs(id string) noteChange {
+	return func(_ *note, key *jobKey) error { key.Cancel(id); return nil }
 }
 
+// Removing the jobs with that name would hurt a program that has meant the ID of a finished job.
 func testCancelByName(_ *testing.T, k *noteKey) {
-	for _, id := range []string{"", "", "a", "work"} {
+	for _, id := range []string{"", "work"} {
 		k.change(schedule(jobOptions{ID: id, At: inAnHour()}))
 	}
-	k.change(cancelJobs("work")) // an ID comes first
-	k.want(3)
 	k.change(cancelJobs("work"))
+	k.wantError(k.tryChange(cancelJobs("work")), lookupclient.ErrInvalid) // the job without an ID would still run
 	k.want(1)
-	k.wantError(k.tryChange(cancelJobs("work")), lookupclient.ErrInvalid) // the job "a" would still run
-	k.change(cancelJobs("a"))
+	k.change(func(_ *note, key *jobKey) error { key.Delete(); return nil })
 
 	k.change(func(_ *note, key *jobKey) error {
 		err := key.Send(k.id, "add", "a message is no job")

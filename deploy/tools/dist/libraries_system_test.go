@@ -96,7 +96,7 @@ func TestLibraries_InstallPython(t *testing.T) {
 
 			// -S hides the installed drivers, which the library must not need.
 			const program = "import berth_state; print(*berth_state.__all__)"
-			if got, want := runIn(t, project, python, "-S", "-c", program), "AsyncJob AsyncState Job JobToken Key Message RetryAfter State StateError with_policy"; got != want {
+			if got, want := runIn(t, project, python, "-S", "-c", program), "AsyncJob AsyncState Job Key Message RetryAfter State StateError with_policy"; got != want {
 				t.Errorf("got the exports %q, want %q", got, want)
 			}
 			if _, err := os.Stat(filepath.Join(project, "berth_state/py.typed")); err != nil {

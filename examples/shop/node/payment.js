@@ -17,7 +17,7 @@ export const startPayment = (orders) => async (req, res) => {
   const updated = await orders.update(req.headers, (order, key) => {
     if (order.status !== "reserved") throw new Refusal(409, "the order is not waiting for a payment");
     order.status = "paying";
-    order.paymentToken = key.schedule("pay", { id: "payment", args: { card } });
+    order.paymentToken = key.scheduleWithToken("pay", { id: "payment", args: { card } });
   });
   res.json(summaryOf(updated));
 };

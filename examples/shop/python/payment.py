@@ -39,7 +39,8 @@ async def start_payment(request: Request, payment: Payment) -> object:
         if order["status"] != "reserved":
             raise Refusal(409, "the order is not waiting for a payment")
         order["status"] = "paying"
-        order["paymentToken"] = key.schedule("pay", id="payment", args={"card": payment.card})
+        args = {"card": payment.card}
+        order["paymentToken"] = key.schedule_with_token("pay", id="payment", args=args)
 
     return summary_of(await orders.update(request.headers, start))
 

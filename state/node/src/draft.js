@@ -2,7 +2,7 @@
 // which is stored in the same write as the change.
 
 /// <reference lib="esnext.temporal" />
-/** @import { JobToken, Key as PublicKey } from "../index.js" */
+/** @import { Key as PublicKey } from "../index.js" */
 /** @import { Fields, Header } from "./header.js" */
 /** @import { Owner } from "./owner.js" */
 import { randomUUID } from "node:crypto";
@@ -31,8 +31,6 @@ export class Draft {
   #bytesMax;
   #traceparent;
   #isOpen = true;
-  /** @type {unknown[]} those that schedule has returned */
-  #tokens = [];
   /** @type {string | undefined} the value as JSON when the change called delete */
   deletedText;
 
@@ -49,16 +47,6 @@ export class Draft {
     this.#jobNames = jobNames;
     this.#bytesMax = isRequest ? ENTRIES_BYTES_MAX : FINISHING_BYTES_MAX;
     this.#traceparent = traceparent;
-  }
-
-  /**
-   * Returns the result of the change, or undefined if that is the token of one of its jobs. A change must return
-   * nothing, but (value, key) => key.schedule(name) is no mistake.
-   *
-   * @param {unknown} result
-   */
-  unlessToken(result) {
-    return this.#tokens.includes(result) ? undefined : result;
   }
 
   close() {
@@ -96,20 +84,20 @@ export class Draft {
     if (replaced && isRetry(job, replaced.fields())) job.t += RETRY_SEPARATOR + idempotencyKeyOf(replaced.token);
     const others = replaced ? this.header.without((entry) => entry === replaced) : this.header;
     this.#add(others, job);
-    const token = /** @type {JobToken} */ (idempotencyKeyOf(job.t));
-    this.#tokens.push(token);
-    return token;
+    return idempotencyKeyOf(job.t);
   }
 
-  /** @param {string} idOrName */
-  cancel(idOrName) {
-    const withID = this.#jobWith(idOrName);
-    const hasName = (/** @type {Entry} */ entry) => !entry.isMessage && entry.name === idOrName;
-    const others = this.header.without((entry) => (withID ? entry === withID : hasName(entry) && !entry.id));
-    if (others === this.header && others.entries.some(hasName)) {
-      throw new TypeError(`cancel(${inspect(idOrName)}) would remove nothing, because each job with that name has an id: pass its id`);
+  /** @param {string} id */
+  cancel(id) {
+    const job = this.#jobWith(id);
+    if (job) {
+      this.header = this.header.without((entry) => entry === job);
+    } else if (this.header.entries.some((entry) => !entry.isMessage && entry.name === id)) {
+      throw new TypeError(
+        `cancel(${inspect(id)}) would remove nothing, because that is the name of a job, and no job's id: ` +
+        "schedule the job with an id that is no job's name, and pass that id",
+      );
     }
-    this.header = others;
   }
 
   /**
@@ -182,12 +170,17 @@ export class Key {
     /** @type {PublicKey["schedule"]} */
     this.schedule = (name, options, ...surplus) => {
       draft.checkCall("key.schedule(name, { id, at, args })", surplus);
+      draft.schedule(name, options); // a result would end a chain such as key.schedule("a") || key.cancel("b")
+    };
+    /** @type {PublicKey["scheduleWithToken"]} */
+    this.scheduleWithToken = (name, options, ...surplus) => {
+      draft.checkCall("key.scheduleWithToken(name, { id, at, args })", surplus);
       return draft.schedule(name, options);
     };
     /** @type {PublicKey["cancel"]} */
-    this.cancel = (idOrName, ...surplus) => {
+    this.cancel = (id, ...surplus) => {
       draft.checkCall("key.cancel(id)", surplus);
-      draft.cancel(idOrName);
+      draft.cancel(id);
     };
     /** @type {PublicKey["send"]} */
     this.send = (kind, key, name, args, ...surplus) => {

@@ -70,10 +70,10 @@ class Header:
     def find_job(self, id: str) -> Entry | None:
         return self.find(self.tokens_by_id.get(id, ""))
 
-    def jobs_named(self, name: str) -> list[Entry]:
+    def has_job_named(self, name: str) -> bool:
         field = f'"name":{print_json(name)}'  # a search for this spares most entries their parse
         found = (_entry_of(text) for text in self.texts.values() if field in text)
-        return [entry for entry in found if entry["name"] == name and not entry.get("to")]
+        return any(entry["name"] == name and not entry.get("to") for entry in found)
 
     def entries(self) -> Iterator[Entry]:
         return map(_entry_of, self.texts.values())

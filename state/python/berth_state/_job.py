@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, NamedTuple, TypeVar, overload
 
 from ._args import decode_args
-from ._key import JobToken, Key
+from ._key import Key
 
 T = TypeVar("T")
 
 # A change modifies the value in place. If it has two required parameters, it also gets the Key.
-ChangeFunction = Callable[[T], None] | Callable[[T, Key], JobToken | None]
+ChangeFunction = Callable[[T], None] | Callable[[T, Key], None]
 
 
 class Canceled(threading.Event):
@@ -47,7 +47,7 @@ class Job(_JobFields[T]):
     @overload
     def update(self, change: Callable[[T], None]) -> T: ...
     @overload
-    def update(self, change: Callable[[T, Key], JobToken | None]) -> T: ...
+    def update(self, change: Callable[[T, Key], None]) -> T: ...
     def update(self, change: ChangeFunction[T]) -> T:
         """Stores progress like State.update. It raises StateError once the job is canceled."""
         value: T = self._update(change)
@@ -65,7 +65,7 @@ class AsyncJob(_JobFields[T]):
     @overload
     def update(self, change: Callable[[T], None]) -> Coroutine[Any, Any, T]: ...
     @overload
-    def update(self, change: Callable[[T, Key], JobToken | None]) -> Coroutine[Any, Any, T]: ...
+    def update(self, change: Callable[[T, Key], None]) -> Coroutine[Any, Any, T]: ...
     def update(self, change: ChangeFunction[T]) -> Coroutine[Any, Any, T]:
         """Stores progress like AsyncState.update. It raises StateError once the job is canceled."""
         value: Coroutine[Any, Any, T] = self._update(change)
@@ -107,4 +107,4 @@ def message_of(args_text: str | None, sender: Sender) -> Message:
 
 JobFunction = Callable[[Job[T]], ChangeFunction[T] | None]
 AsyncJobFunction = Callable[[AsyncJob[T]], Awaitable[ChangeFunction[T] | None]]
-MessageFunction = Callable[[T, Key, Message], JobToken | None]
+MessageFunction = Callable[[T, Key, Message], None]

@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection
 from functools import partial
 from inspect import CO_VARARGS
 from types import FunctionType, MethodType
-from typing import Any, NewType
+from typing import Any
 
 from ._args import encode_args
 from ._header import RETRY_SEPARATOR, Entry, Header, idempotency_key_of
@@ -15,10 +15,6 @@ from ._time import Deadline, milliseconds_of_job, now_in_milliseconds
 from ._value import encode
 
 TOKEN_RANDOM_BYTES = 10
-
-# The str that key.schedule returns. It has a type of its own, because a change may return it, and
-# no other str.
-JobToken = NewType("JobToken", str)
 
 
 class Key:
@@ -36,16 +32,23 @@ class Key:
 
     def schedule(
         self, name: str, *, id: str | None = None, at: Deadline = None, args: Any = None
-    ) -> JobToken:
+    ) -> None:
         """Adds a job, which runs until one result is stored. name is one of the option jobs.
 
         id replaces the key's earlier job with that id, even one that is running. If that job has
         failed, and has the same name and args, the new one keeps its token.
         at is Unix seconds, a datetime with a time zone, or None for now.
         args follows the rules of a value, and is up to 64 KiB of JSON.
+        """
+        # A result would end a chain such as key.schedule("a") or value.clear().
+        self.schedule_with_token(name, id=id, at=at, args=args)
 
-        It returns the token that the job will get. Keep that in the value to find the job's side
-        effect later.
+    def schedule_with_token(
+        self, name: str, *, id: str | None = None, at: Deadline = None, args: Any = None
+    ) -> str:
+        """Like schedule, but returns the token that the job will get.
+
+        Keep the token in the value to find the job's side effect later.
         """
         job_names = self._job_names_for("schedule", "jobs")
         if not isinstance(name, str) or name not in job_names:
@@ -54,30 +57,23 @@ class Key:
         if id is not None:
             check_id(id)
             entry["id"] = id
-        token = idempotency_key_of(self._add(entry | {"at": milliseconds_of_job(at)}, args))
-        self._change.job_tokens.append(token)
-        return JobToken(token)
+        return idempotency_key_of(self._add(entry | {"at": milliseconds_of_job(at)}, args))
 
     def cancel(self, id: str) -> None:
-        """Removes the job with an id, or else the jobs that have that name and no id.
+        """Removes the job with an id, if there is one. A running attempt can store nothing more.
 
-        A running attempt can store nothing more. Nothing needs to match. But if the only matches
-        have that name and another id, they would still run, so cancel raises TypeError.
+        If no job has that id, but one has that name, that job would still run, so cancel raises
+        TypeError.
         """
         self._job_names_for("cancel", "jobs")
         check_id(id)
         if id in self._change.header.tokens_by_id:
             self._change.draft().remove(self._change.header.tokens_by_id[id])
-            return
-        named = self._change.header.jobs_named(id)
-        tokens = [job["t"] for job in named if not job.get("id")]
-        if named and not tokens:
+        elif self._change.header.has_job_named(id):
             raise TypeError(
-                f"cancel({id!r}) would remove nothing, because each job with that name has an id: "
-                "pass its id"
+                f"cancel({id!r}) would remove nothing, because that is the name of a job, and no "
+                "job's id: schedule the job with an id that is no job's name, and pass that id"
             )
-        for token in tokens:
-            self._change.draft().remove(token)
 
     def send(self, kind: str, key: str, name: str, args: Any = None) -> None:
         """Adds a message, which changes its receiver exactly once.
@@ -144,7 +140,6 @@ class KeyedChange:
         self.job_names = job_names
         self.entries_bytes_max = ENTRIES_BYTES_MAX if is_request else FINISHING_BYTES_MAX
         self.traceparent = traceparent  # for the new entries
-        self.job_tokens: list[str] = []  # those that key.schedule has returned
         self.value: object = None
         self.deleted_text: str | None = None  # the value as JSON when key.delete was called
         self.is_running = False
@@ -154,11 +149,9 @@ class KeyedChange:
     def __call__(self, value: object) -> object:
         self.value, self.is_running = value, True
         try:
-            result = self._change(value, Key(self))
+            return self._change(value, Key(self))
         finally:
             self.value, self.is_running = None, False
-        # A change must return nothing, but lambda value, key: key.schedule(name) is no mistake.
-        return None if isinstance(result, str) and result in self.job_tokens else result
 
     def draft(self) -> Header:
         if not self._is_draft:

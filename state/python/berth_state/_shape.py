@@ -18,11 +18,11 @@ from typing import Any, NamedTuple
 from ._change import Content, Text, apply, apply_to_row
 from ._error import not_stored
 from ._header import NO_HEADER, PREFIX, Header, split_header
-from ._key import JobToken, Key
+from ._key import Key
 from ._owner import Owner
 from ._value import encode, is_container
 
-Migration = Callable[[Any], None] | Callable[[Any, Key], JobToken | None]
+Migration = Callable[[Any], None] | Callable[[Any, Key], None]
 
 _PREFIX = re.compile("v([0-9]+):")
 _MISSING = object()

@@ -55,7 +55,7 @@ var nodeJobMutants = []mutant{
 	{"run-jobs-fake-timers", pg, "change.js", "change.length === 1", "false"},
 	{"run-jobs-fake-timers", pg, "jobs.js", "checkResult(name, await handler(job))", "await handler(job)"},
 
-	{"job-token", pg, "draft.js", "this.#tokens.includes(result)", `typeof result === "string"`},
+	{"job-token", pg, "draft.js", "return idempotencyKeyOf(job.t)", "return job.t"},
 	{"job-trace", pg, "trace.js", " && SAMPLED.test(traceparent)", ""},
 	{"job-policy-old-agent", pg, "parts.js", " && agent.ignoresPolicies", " && false"},
 

@@ -42,7 +42,7 @@ var pythonJobMutants = []mutant{
 	{"report-empty-reload", psycopg2, "_entries.py", " or owner.identity in self._agent.mirrored", ""},
 	{"report-before-reply", psycopg2, "_entries.py", "if alarm_read:", "if False:"},
 
-	{"job-token", psycopg2, "_key.py", " and result in self.job_tokens", ""},
+	{"job-token", psycopg2, "_key.py", "return idempotency_key_of(self._add(", "return str(self._add("},
 	{"job-trace", psycopg2, "_trace.py", " and _SAMPLED.fullmatch(traceparent)", ""},
 	{"job-policy-old-agent", psycopg2, "_kind.py", " and self.agent.ignores_policies", " and False"},
 

@@ -16,6 +16,7 @@ var jobPolicyTraps = []trap{
 	{"job-retry-after", all, withJobs(choosesDelay)},
 	{"job-update-reported", all, withJobs(reportsUpdate)},
 	{"job-token", all, withJobs(scheduleReturnsToken)},
+	{"job-schedule-chain", all, withJobs(scheduleContinuesChain)},
 	{"job-trace", all, withJobs(continuesTrace)},
 }
 
@@ -40,11 +41,12 @@ func policyInMemory(s *session) {
 	own.start("setClock", start).wantSuccess()
 	d := own.newTimed()
 	d.open("jobs-policy-in-memory", nil).wantSuccess()
-	d.change(step{"scheduleBare", "hang"}, step{"scheduleBare", "hang"}).wantSuccess()
+	d.change(step{"schedule", "hang", options{"id": "a"}}, step{"schedule", "hang", options{"id": "b"}}).wantSuccess()
 	d.do("runJobs").wantError("TimeoutError: .*within its timeout")
 	d.do("mostHanging").wantValue(1)
 
-	d.change(cancelJob("hang"), step{"schedule", "do", options{"args": []step{retryInAMinute}}}).wantSuccess()
+	d.change(cancelJob("a"), cancelJob("b")).wantSuccess()
+	d.change(step{"schedule", "do", options{"args": []step{retryInAMinute}}}).wantSuccess()
 	d.do("runJobs").wantError("RetryAfter: ")
 	d.start("setClock", start+59).wantSuccess()
 	d.do("runJobs").wantSuccess()
@@ -77,16 +79,18 @@ func reportsUpdate(d *timed) {
 	a.end().wantSuccess()
 }
 
-// A change may end with its call of schedule, and so return the token. A retry has the token of the failed job.
+// A retry has the token of the failed job.
 func scheduleReturnsToken(d *timed) {
 	d.change(step{"keepToken"}).wantSuccess()
 	token := d.onlyEntry().Token
 	d.amend(jobs.Amendment{Token: token, Tries: 1}).wantSuccess()
 	d.change(step{"keepToken"}).wantItems(token, token)
+}
 
-	d.do("returnToken").wantSuccess()
-	d.do("returnOtherString").wantError("TypeError: .*return nothing")
-	d.wantEqual("the number of jobs", len(d.header().Entries), 2)
+// A lambda often joins its calls with "or". A result of schedule would skip the calls after it.
+func scheduleContinuesChain(d *timed) {
+	d.do("chainSchedules").wantSuccess()
+	d.wantEqual("the number of jobs", len(d.header().Entries), 3)
 }
 
 func continuesTrace(d *timed) {

@@ -166,17 +166,15 @@ func fullHeaderFinishes(d *timed) {
 	d.deliver(message("1-b", 1, slices.Repeat([]step{large}, 2*perMiB)...)).wantStopAt(0, "3 MiB", true)
 }
 
+// Removing the jobs with that name would hurt a program that has meant the ID of a finished job.
 func cancelByName(d *timed) {
-	d.change(step{"scheduleBare", "work"}, step{"scheduleBare", "work"}, step{"scheduleBare", "do"}, sendScript("wallet", "1")).wantSuccess()
+	d.change(step{"scheduleBare", "work"}, sendScript("wallet", "1")).wantSuccess()
 	kept := tokensOf(d.header().Entries)
-	kept = append(kept, d.schedule(options{"id": "a"}))
 
-	// An ID comes first, and replaces no job by its name.
 	d.change(scheduleID("work"), cancelJob("work")).wantSuccess()
+	d.change(cancelJob("do")).wantSuccess() // the name of the message
+	d.wantRefused(isMisuse+".*name of a job", cancelJob("work"))
 	d.wantRow(kept)
-	d.change(cancelJob("work"), cancelJob("do"), cancelJob("do")).wantSuccess()
-	d.wantRow(kept[3:]) // the message "do", and the job with an ID
-	d.wantRefused(isMisuse+".*its id", cancelJob("work"))
 }
 
 // The failed attempt may have had its side effect, so the retry needs the same idempotency key.

@@ -140,7 +140,7 @@ const addLater = (job) => (counter) => { counter.count += job.args.amount; };
 const add = (counter, _, { args }) => { counter.count += args.amount; };
 await State.open(memory(), "counter", initial, { jobs: { addLater }, messages: { add } });
 
-// A job may have a policy, and a change may end with its call of schedule.
+// A job may have a policy, and its token is a string.
 const orders = await State.open(memory(), "order", { charge: "" }, {
   jobs: {
     pay: {
@@ -154,9 +154,9 @@ const orders = await State.open(memory(), "order", { charge: "" }, {
   },
   messages: { pay: (order, key) => key.schedule("pay") },
 });
-await orders.update(headers, (order, key) => { order.charge = key.schedule("pay"); });
-// @ts-expect-error a change may return no other string
-await orders.update(headers, (order) => order.charge);
+await orders.update(headers, (order, key) => { order.charge = key.scheduleWithToken("pay"); });
+// @ts-expect-error a change must not return the token
+await orders.update(headers, (_, key) => key.scheduleWithToken("pay"));
 // @ts-expect-error a policy needs its function
 await State.open(memory(), "counter", initial, { jobs: { pay: { timeout: 1 } } });
 

@@ -38,7 +38,7 @@ const steps = {
   removeField: ({ cart }, name) => delete cart[name],
   clear: ({ cart }) => { cart.items = []; },
   delete: ({ key }) => key.delete(),
-  keepToken: ({ cart, key }) => cart.items.push(key.schedule("work", { id: "a" })),
+  keepToken: ({ cart, key }) => cart.items.push(key.scheduleWithToken("work", { id: "a" })),
   retryAfter(_, seconds) { throw new RetryAfter(seconds * 1000, { cause: new Error("status 429") }); },
   keepKey: ({ key, notes }) => { notes.key = key; },
   throw() { throw new Error("sold out"); },
@@ -143,8 +143,10 @@ export const variants = {
 /** @type {Record<string, (order: Order) => unknown>} */
 export const actions = {
   change: ({ state, headers, notes, arg }) => state.update(headers, changeOf(notes, arg)),
-  returnToken: ({ state, headers }) => state.update(headers, (/** @type {any} */ _, /** @type {any} */ key) => key.schedule("work")),
-  returnOtherString: ({ state, headers }) => state.update(headers, (/** @type {any} */ _, /** @type {any} */ key) => `${key.schedule("work")}!`),
+  chainSchedules: ({ state, headers }) => state.update(
+    headers,
+    (/** @type {any} */ _, /** @type {any} */ key) => key.schedule("work") || (key.schedule("work") ?? key.schedule("work")),
+  ),
   useKeptKey: ({ notes, arg }) => runStep({ key: notes.key }, arg),
   async listJobs({ state }) {
     const entries = [];

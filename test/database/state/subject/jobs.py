@@ -78,7 +78,7 @@ STEPS: dict[str, Callable[..., object]] = {
     "removeField": lambda c, name: c.cart.pop(name),
     "clear": lambda c: c.cart.update(items=[]),
     "delete": lambda c: c.key.delete(),
-    "keepToken": lambda c: c.cart["items"].append(c.key.schedule("work", id="a")),
+    "keepToken": lambda c: c.cart["items"].append(c.key.schedule_with_token("work", id="a")),
     "retryAfter": retry_after,
     "keepKey": lambda c: c.notes.update(key=c.key),
     "throw": lambda _: throw(Exception("sold out")),
@@ -308,9 +308,8 @@ def set_clock(order: Order) -> None:
 ACTIONS: dict[str, Action] = {
     "change": lambda order: order.state.update(order.headers, change_of(order.notes, order.arg)),
     "changeWith": lambda order: order.state.update(order.headers, CHANGES[order.arg]),
-    "returnToken": lambda order: order.state.update(order.headers, lambda _, k: k.schedule("work")),
-    "returnOtherString": lambda order: order.state.update(
-        order.headers, lambda _, k: k.schedule("work") + "!"
+    "chainSchedules": lambda order: order.state.update(
+        order.headers, lambda _, k: k.schedule("work") or k.schedule("work") or k.schedule("work")
     ),
     "useKeptKey": lambda order: run_step(Context(key=order.notes["key"]), order.arg),
     "listJobs": list_jobs,
