@@ -18,9 +18,8 @@ import (
 //	this cluster, and no sweeper                          has nothing to do
 //	this cluster, and a sweeper that is available         reads the mark again later
 //	this cluster, and a sweeper that has died or leaves   continues that sweep
-//	another cluster                                       sweeps
-//	no cluster, and this cluster comes from a restore     sweeps
-//	no cluster otherwise                                  stores this cluster
+//	another cluster or none, and this one is restored     sweeps
+//	another cluster or none otherwise                     stores this cluster
 //
 // A member stores itself as the sweeper before it sweeps. Each write of the mark checks the row's version, so only one
 // of several members succeeds. A lock would not do, because a restored cluster grants none for minutes.
@@ -83,9 +82,8 @@ func (m *Member) sweepIfNeeded(ctx context.Context) error {
 		return nil
 	case s.self == 0:
 		return errNotSweeper
-	case found.Cluster == "" && !wasRestored:
-		// The table is new, or comes from a release without marks. A sweep would only slow down that upgrade.
-		return s.store(ctx, mark{Cluster: m.Cluster})
+	case found.Cluster != m.Cluster && !wasRestored:
+		return s.adopt(ctx, found)
 	case found.Cluster != m.Cluster:
 		found = mark{}
 	}
@@ -108,6 +106,19 @@ type sweeper struct {
 
 // span is the keys that follow after, up to and including last. An empty string is the kind's start or end.
 type span struct{ after, last string }
+
+// adopt stores this cluster in the mark, without a sweep. The cluster was never restored, so it has lost no alarm. The
+// table is new, comes from a release without marks, or is a copy, as for staging. A copy's jobs belong to the original.
+func (s *sweeper) adopt(ctx context.Context, found mark) error {
+	if err := s.store(ctx, mark{Cluster: s.Cluster}); err != nil {
+		return err
+	}
+	if found.Cluster != "" {
+		s.Warn("the table comes from another cluster, so its stored jobs run only when their keys are used; "+
+			"to run them all, use berth job sweep", "kind", s.Kind)
+	}
+	return nil
+}
 
 // claim stores this member as the sweeper, with its progress. holder is the sweeper that the mark has so far.
 func (s *sweeper) claim(ctx context.Context, holder placement.Incarnation, after string) error {
@@ -142,7 +153,7 @@ func (s *sweeper) store(ctx context.Context, m mark) error {
 // run sweeps the keys that follow after. It then repeats the pages in which a key has failed, until none does. So a key
 // that keeps failing delays no other key, and is not forgotten.
 func (s *sweeper) run(ctx context.Context, after string) error {
-	s.Info("sweeping the kind, because the cluster is new or restored", "kind", s.Kind)
+	s.Info("sweeping the kind, because the cluster was restored", "kind", s.Kind)
 	s.todo = []span{{after: after}}
 	for delay := retryDelayMin; ; delay = min(2*delay, retryDelayMax) {
 		failures, example, err := s.runRound(ctx)

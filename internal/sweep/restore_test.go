@@ -142,7 +142,7 @@ func TestAfterRestore_OneMemberSweepsIfNeeded(t *testing.T) {
 	}{
 		"the same cluster":             {`{"cluster":"new"}`, 1, 0},
 		"a restore":                    {`{"cluster":"old"}`, 1, 1},
-		"a new cluster":                {`{"cluster":"old"}`, 0, 1},
+		"a copy in a new cluster":      {`{"cluster":"old"}`, 0, 0},
 		"a restore during a sweep":     {mark{Cluster: "old", Sweeper: 7, After: []byte("1000")}.String(), 1, 1},
 		"an upgrade":                   {`{}`, 0, 0},
 		"an upgrade after a restore":   {``, 1, 1},

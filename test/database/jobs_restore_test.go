@@ -17,7 +17,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// The table is that of an earlier cluster, so this one has no alarm for its rows. Each State has a wrapper.
+// The cluster has no alarm for the rows, and the member that began their sweep has died. Each State has a wrapper.
 func TestJobs_SweptAfterRestore(t *testing.T) {
 	for _, settle := range []placement.SettleMode{placement.SettleOnConfirm, placement.SettleOnPlace} {
 		t.Run(settle.String(), func(t *testing.T) {
@@ -38,7 +38,7 @@ func testSweptAfterRestore(t *testing.T, settle placement.SettleMode) {
 		return fmt.Sprintf(`j{"jobs":[{"t":"1-abcdefghijklmnop","name":"work","at":%d,"args":"done"}],"receipts":[],"floor":0}`+"\n", at.UnixMilli())
 	}
 	at := time.Now().Add(2 * time.Minute)
-	insert("berth-sweep-note", `{"cluster":"earlier"}`)
+	insert("berth-sweep-note", fmt.Sprintf(`{"cluster":%q,"sweeper":"1"}`, n.cluster.Client().Conn().Cluster()))
 	insert("note/due", job(time.Now()))
 	insert("note/deadline", fmt.Sprintf(`{"Deadline":%q}`, at.Format(time.RFC3339Nano)))
 	insert("other/1", job(at))

@@ -190,5 +190,6 @@ func TestRestore_DevReset(t *testing.T) {
 	s.stop()
 	s.site.exec(t, manualBlock(t, "-- Reset the epochs"))
 	s.start()
+	s.mustShell("berth job sweep cart")
 	s.awaitExpiry()
 }

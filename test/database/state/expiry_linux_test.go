@@ -254,7 +254,7 @@ func TestDeadlines_ReminderAndRestore(t *testing.T) {
 	}
 }
 
-// The mark has another cluster, as after a restore of berth, and the cart has no alarm. It expires without a call of sweep.
+// After a restore of berth, the cart has no alarm. It expires without a call of sweep.
 func TestDeadlines_SweptAfterRestore(t *testing.T) {
 	for service, expires := range map[string]int64{"express": past * 1000, "fastapi": past, "flask": past} {
 		t.Run(service, func(t *testing.T) {
@@ -266,15 +266,31 @@ func TestDeadlines_SweptAfterRestore(t *testing.T) {
 			})
 			_, err := s.database.Exec(fmt.Sprintf(`INSERT INTO berth_state VALUES ('cart/old', 1, 1, '{"items":["tea"],"expires":%d}')`, expires))
 			s.Must(err)
-			_, err = s.database.Exec(`UPDATE berth_state SET value = '{"cluster":"earlier"}' WHERE identity = 'berth-sweep-cart'`)
-			s.Must(err)
-			s.rollOut(0)
+			s.restoreEmptyCluster()
 			s.awaitExpiry()
 			if got := s.Read("released.jsonl"); !strings.Contains(got, `"tea"`) {
 				t.Errorf("got the calls %q, want one for the restored cart", got)
 			}
 		})
 	}
+}
+
+// restoreEmptyCluster restores the only server without a backup, and restarts the only instance.
+func (s *shop) restoreEmptyCluster() {
+	agent, server := s.agents[0], s.servers[0]
+	agent.Signal(syscall.SIGTERM)
+	<-agent.Done()
+	server.Kill()
+	<-server.Done()
+
+	dataDir := s.Path(server.Name)
+	s.Must(os.RemoveAll(dataDir))
+	if output, status := s.Output("snapshot", "restore", "--empty", "--name", server.Name, "--data-dir", dataDir); status != 0 {
+		s.T.Fatalf("the restore has failed: %s", output)
+	}
+	server.Restart()
+	agent.Restart()
+	agent.AwaitReady()
 }
 
 // Each paragraph of the manual's samples is part of a service that the tests above run.
