@@ -188,8 +188,8 @@ var reasons = []ReasonInfo{
 	{ReasonPermissionDenied, codes.PermissionDenied, false,
 		"The caller's certificate does not allow this call. Nothing was changed.",
 		"The error names the caller and what it lacks. The server's audit log has the refusal too.",
-		"Use a certificate that allows the call: berth certs NAME --role ROLE issues one, " +
-			"and berth serve --grant gives a role to one from another CA."},
+		"Use a certificate that allows the call: berth certs NAME issues one, with --role for its role and --kinds for its kinds. " +
+			"berth serve --grant gives a role to one from another CA."},
 	{ReasonInvalidArgument, codes.InvalidArgument, false,
 		"The request is invalid. Nothing was changed.", "The error names the rule that the request violates.", "Correct the request."},
 	{ReasonCorrupt, codes.DataLoss, false,

@@ -17,8 +17,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/peertls"
 )
@@ -244,6 +247,37 @@ func TestAgent_StartFailures(t *testing.T) {
 		status := a.Start().Status()
 		if log, left := a.Log(), l.Running(); status != c.status || !strings.Contains(log, c.want) || strings.Contains(log, "started\n") || len(left) > 0 {
 			t.Errorf("%s: got status %d, processes %v and %q; want status %d, no process and %q", c.flag, status, left, log, c.status, c.want)
+		}
+	}
+}
+
+func TestAgent_ChecksCertificate(t *testing.T) {
+	t.Parallel()
+	l := newAgentLab(t)
+	ca, _, err := mtls.OpenAuthority(l.Path("certs"))
+	l.Must(err)
+	service := []string{"--name=a1", "--upstream=" + l.Address(), "--", "true"}
+	for i, c := range []struct {
+		profile mtls.Profile
+		args    []string
+		status  int
+		want    string
+	}{
+		{mtls.Profile{Role: role.Member}, service, 0, "is valid"},
+		{mtls.Profile{Role: role.Member, Kinds: []string{"doc", "note"}}, service, 0, "is valid"},
+		{mtls.Profile{Role: role.Member, Kinds: []string{"note"}}, service, 2, "--kinds doc,note"},
+		{mtls.Profile{Role: role.Client}, service, 2, "--role member"},
+		{mtls.Profile{Role: role.Client}, nil, 0, "is valid"},
+		{mtls.Profile{Role: role.Reader}, nil, 2, "--role client"},
+	} {
+		files, err := ca.IssueProfile(fmt.Sprint("c", i), time.Hour, c.profile)
+		l.Must(err)
+		args := []string{
+			"agent", "--check", docRoute, "--server=" + l.Address(),
+			"--tls-cert=" + files.Cert, "--tls-key=" + files.Key, "--tls-ca=" + files.CA,
+		}
+		if got, status := l.Output(append(args, c.args...)...); status != c.status || !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got status %d and %q, want %d and %q", c.profile, status, got, c.status, c.want)
 		}
 	}
 }

@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -33,6 +36,31 @@ func (c *Config) OpenTrust(log *slog.Logger) (*peertls.Trust, error) {
 			"or pass the servers' --grant", err)
 	}
 	return trust, err
+}
+
+// CheckCertificate fails if the cluster would reject the agent's certificate for its role, or for a routed kind.
+// A role that comes from a grant is left to the servers, whose grants may differ.
+func (a *Agent) CheckCertificate() error {
+	keys, err := mtls.OpenWithCRL(a.config.TLS, a.config.CRLFile)
+	if keys == nil || err != nil {
+		return err
+	}
+	needed := role.Member
+	if a.config.isGateway() {
+		needed = role.Client
+	}
+	stated, kinds := role.Of(keys.Leaf())
+	if stated != role.None && stated < needed {
+		return fmt.Errorf("%s has the role %s: issue it with berth certs --role %s", a.config.TLS.Cert, stated, needed)
+	}
+	for _, kind := range a.table.Kinds {
+		if len(kinds) > 0 && !slices.Contains(kinds, kind) {
+			all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(kinds, a.table.Kinds))))
+			return fmt.Errorf("%s lacks the kind %s, which has a --route: issue it with berth certs --kinds %s",
+				a.config.TLS.Cert, kind, strings.Join(all, ","))
+		}
+	}
+	return nil
 }
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
