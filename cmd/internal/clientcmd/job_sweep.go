@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
@@ -82,7 +82,8 @@ func (s *jobSweepCmd) run(ctx context.Context, api apiv1.JobsClient) error {
 		return err
 	}
 	err = s.Printer.Print(&total, func(r *output.Rows) {
-		r.Line("swept kind %s: read %s rows, and woke %s keys", s.req.Kind, humanize.Comma(int64(total.Rows)), humanize.Comma(int64(total.Woken)))
+		rows, keys := english.Plural(int(total.Rows), "row", ""), english.Plural(int(total.Woken), "key", "")
+		r.Line("swept kind %s: read %s, and woke %s", s.req.Kind, rows, keys)
 	})
 	if err != nil || total.Failures == 0 {
 		return err
@@ -109,8 +110,8 @@ func (s *jobSweepCmd) count(ctx context.Context, conn grpc.ClientConnInterface) 
 	})
 	if err == nil {
 		err = s.Printer.Print(map[string]int64{"keysWithJobs": keys}, func(r *output.Rows) {
-			r.Line("dry run: a sweep would wake the %s keys of kind %s that have a job or a message, and those with a deadline",
-				humanize.Comma(keys), s.req.Kind)
+			r.Line("dry run: a sweep would wake %s of kind %s with a job or a message, and any key with a deadline",
+				english.Plural(int(keys), "key", ""), s.req.Kind)
 		})
 	}
 	if err != nil {
