@@ -25,7 +25,9 @@ type linkedJobs struct {
 
 // SetLinkedJobs makes the member serve the calls of berth job for all its kinds, from the agent's table and runner. load
 // must make that runner know the entries of an activation.
-func (p privateMemberConfig) SetLinkedJobs(table jobcalls.Table, runner *jobs.Runner, load func(context.Context, *Activation) error) {
+func (p privateMemberConfig) SetLinkedJobs(
+	table jobcalls.Table, runner *jobs.Runner, load func(context.Context, *Activation) error,
+) {
 	p.c.linkedJobs = &linkedJobs{table, runner, load}
 }
 
@@ -38,9 +40,14 @@ func (m *Member) newJobHost() *jobcalls.Host {
 	} else {
 		host.Table = storedTables{m}
 		host.Runner, _ = m.table.jobRunner()
-		host.Kinds = slices.DeleteFunc(host.Kinds, func(name string) bool { return new(m.config.Kinds[name]).sweptTable() == nil })
+		host.Kinds = slices.DeleteFunc(host.Kinds, func(name string) bool {
+			kind := m.config.Kinds[name]
+			return kind.sweptTable() == nil
+		})
 	}
-	host.WithKey = func(ctx context.Context, id placement.Identity, epoch placement.Epoch, work func(context.Context) error) error {
+	host.WithKey = func(
+		ctx context.Context, id placement.Identity, epoch placement.Epoch, work func(context.Context) error,
+	) error {
 		// A repair takes no turn, because its writes need one.
 		var isStopping bool
 		err := m.Subscribe(ctx, id, epoch, func(subscribed context.Context, a *Activation) error {
@@ -50,7 +57,10 @@ func (m *Member) newJobHost() *jobcalls.Host {
 			}
 			return work(subscribed)
 		})
-		if err != nil && (isStopping || errors.Is(err, ErrGone)) && !errors.Is(err, jobs.ErrMayBeDropped) {
+		if err == nil || errors.Is(err, jobs.ErrMayBeDropped) {
+			return err
+		}
+		if isStopping || errors.Is(err, ErrGone) {
 			return fmt.Errorf("%w: %v", jobcalls.ErrKeyStopped, err)
 		}
 		return err
@@ -62,7 +72,8 @@ func (m *Member) newJobHost() *jobcalls.Host {
 func (l *memberLoop) handleJobCall(call *apiv1.JobCall) {
 	stream := l.stream // the call's ID means nothing on a later one
 	l.m.tasks.Go(func() {
-		stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_JobReply{JobReply: l.jobHost.Serve(l.m.ctx, call)}})
+		reply := l.jobHost.Serve(l.m.ctx, call)
+		stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_JobReply{JobReply: reply}})
 	})
 }
 

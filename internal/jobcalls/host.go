@@ -30,7 +30,8 @@ const (
 var (
 	// ErrUnsupported marks the error of a [Table] that lacks a call. The leader then reports UNSUPPORTED_VERSION.
 	ErrUnsupported = errors.New("takes no calls of berth job for this kind")
-	// ErrKeyStopped is the error of [Host.WithKey] if the activation has begun to stop. The leader then places the key again.
+	// ErrKeyStopped is the error of [Host.WithKey] if the activation has begun to stop. The leader then places the
+	// key again.
 	ErrKeyStopped = errors.New("the key has stopped")
 )
 
@@ -82,7 +83,8 @@ func (h *Host) Serve(ctx context.Context, call *apiv1.JobCall) *apiv1.JobReply {
 	case *apiv1.JobCall_Retry:
 		response := &apiv1.JobReply_Retry{}
 		reply.Response = response
-		response.Retry, err = h.retry(ctx, r.Retry, epoch, time.Now().Add(-call.Age.AsDuration()))
+		requested := time.Now().Add(-call.Age.AsDuration())
+		response.Retry, err = h.retry(ctx, r.Retry, epoch, requested)
 	case *apiv1.JobCall_Drop:
 		reply.Response = &apiv1.JobReply_Drop{Drop: &apiv1.DropJobResponse{}}
 		err = h.drop(ctx, r.Drop, epoch)
@@ -100,7 +102,8 @@ func (h *Host) Serve(ctx context.Context, call *apiv1.JobCall) *apiv1.JobReply {
 		err = ErrUnsupported
 	}
 	if err != nil {
-		reply.Response = &apiv1.JobReply_Error{Error: &apiv1.Error{Reason: string(reasonOf(err)), Message: plainText(err.Error())}}
+		failure := &apiv1.Error{Reason: string(reasonOf(err)), Message: plainText(err.Error())}
+		reply.Response = &apiv1.JobReply_Error{Error: failure}
 	}
 	return reply
 }
@@ -126,11 +129,13 @@ func plainText(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), textBytesMax)], "\uFFFD")
 }
 
-func identityOf(m interface {
+// keyedMessage is a message of the API that names an identity.
+type keyedMessage interface {
 	GetKind() string
 	GetKey() string
-},
-) placement.Identity {
+}
+
+func identityOf(m keyedMessage) placement.Identity {
 	return placement.Identity{Kind: m.GetKind(), Key: m.GetKey()}
 }
 
@@ -167,18 +172,24 @@ func (h *Host) retry(
 		n.Started, err = 1, nil
 	}
 	return &apiv1.RetryJobsResponse{
-		Retried: uint32(n.Started), Aborted: uint32(n.Aborted),
-		Running: uint32(n.Running), Scheduled: uint32(n.Scheduled), WithoutHandler: uint32(n.WithoutHandler),
+		Retried:        uint32(n.Started),
+		Aborted:        uint32(n.Aborted),
+		Running:        uint32(n.Running),
+		Scheduled:      uint32(n.Scheduled),
+		WithoutHandler: uint32(n.WithoutHandler),
 	}, err
 }
 
 func (h *Host) drop(ctx context.Context, req *apiv1.DropJobRequest, epoch placement.Epoch) error {
-	return h.withQueue(ctx, identityOf(req), epoch, func(ctx context.Context, q *jobs.Queue) error { return q.Drop(ctx, req.Token) })
+	return h.withQueue(ctx, identityOf(req), epoch, func(ctx context.Context, q *jobs.Queue) error {
+		return q.Drop(ctx, req.Token)
+	})
 }
 
 // inspect returns those of some jobs whose handlers are running in this process.
 func (h *Host) inspect(list []*apiv1.Job) *apiv1.JobList {
-	found, byKey := &apiv1.JobList{}, map[placement.Identity]map[string]jobs.RunningJob{}
+	found := &apiv1.JobList{}
+	byKey := map[placement.Identity]map[string]jobs.RunningJob{}
 	for _, job := range list {
 		id := identityOf(job)
 		if q := h.queueOf(id); q != nil && byKey[id] == nil {
@@ -209,13 +220,15 @@ func (h *Host) sweep(ctx context.Context, req *apiv1.SweepJobsRequest) (*apiv1.S
 		}
 		resp.Rows += uint64(page.Rows)
 		resp.Woken += uint64(page.Woken)
-		if resp.Failures += uint64(page.Failures); page.Failures > 0 {
+		resp.Failures += uint64(page.Failures)
+		if page.Failures > 0 {
 			resp.Failure = plainText(page.Failure)
 		}
 		if page.Next == "" {
 			return resp, nil
 		}
-		if at = (position{key: page.Next}); time.Now().After(until) {
+		at = position{key: page.Next}
+		if time.Now().After(until) {
 			resp.NextPageToken = at.String()
 			return resp, nil
 		}

@@ -112,7 +112,9 @@ type Selection struct{ Token, Name string }
 
 // Matches reports whether an entry is pending and selected.
 func (s Selection) Matches(e *Entry) bool {
-	return e.IsPending() && (s.Token == "" || s.Token == IdempotencyKey(e.Token)) && (s.Name == "" || s.Name == e.Name)
+	hasToken := s.Token == "" || s.Token == IdempotencyKey(e.Token)
+	hasName := s.Name == "" || s.Name == e.Name
+	return e.IsPending() && hasToken && hasName
 }
 
 // Retried counts the selected entries by what [Queue.Retry] has done with them.
@@ -169,6 +171,8 @@ func (q *Queue) Retry(ctx context.Context, s Selection, requested time.Time) (co
 // countRetry counts a selected entry, and reports whether its lane must be started. The caller holds mu.
 func (q *Queue) countRetry(counts *Retried, e *entry, isNamed bool, requested time.Time) (needsStart bool) {
 	isJob, handler := !e.IsMessage(), e.lane.handler
+	hasAttempt := e.lane.cancel != nil
+	awaitsItsTime := e.At > time.Now().UnixMilli() && !e.HasFailed() && e.Suspects == 0
 	switch {
 	case handler != nil && !handler.began.Before(requested):
 		counts.Started++
@@ -176,11 +180,11 @@ func (q *Queue) countRetry(counts *Retried, e *entry, isNamed bool, requested ti
 		counts.Started++
 		counts.Aborted++
 		return true
-	case isJob && e.lane.cancel == nil && e.At > time.Now().UnixMilli() && !e.HasFailed() && e.Suspects == 0:
+	case isJob && !hasAttempt && awaitsItsTime:
 		counts.Scheduled++
 	case isJob && !q.key.HasJob(e.Name):
 		counts.WithoutHandler++
-	case e.lane.cancel != nil:
+	case hasAttempt:
 		counts.Running++
 	default:
 		counts.Started++

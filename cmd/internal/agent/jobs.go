@@ -23,7 +23,8 @@ import (
 const amendTimeout = 30 * time.Second
 
 var (
-	errNoJobs       = errors.New("the service has no State with jobs or messages for this kind: deploy a release that has one, or remove the kind's --route")
+	errNoJobs = errors.New("the service has no State with jobs or messages for this kind: " +
+		"deploy a release that has one, or remove the kind's --route")
 	errAmendTimeout = errors.New("the State has not stored the attempt within " + amendTimeout.String())
 )
 
@@ -41,7 +42,11 @@ type jobQueues struct {
 }
 
 func newJobQueues(r *run) *jobQueues {
-	runner := jobs.NewRunner(jobs.Config{Deliver: r.deliver, Observe: r.report.jobAttempt, TracerProvider: r.report.jobs.tracerProvider})
+	runner := jobs.NewRunner(jobs.Config{
+		Deliver:        r.deliver,
+		Observe:        r.report.jobAttempt,
+		TracerProvider: r.report.jobs.tracerProvider,
+	})
 	r.report.jobs.runner.Store(runner)
 	j := &jobQueues{run: r, runner: runner, queues: map[*lookupclient.Activation]*jobs.Queue{}}
 	j.overdue, j.setOverdue = context.WithCancel(context.Background())
@@ -62,7 +67,8 @@ func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report 
 	}
 	j.mu.Unlock()
 	// The runner may deliver a message before its stored time, so a sweep must not release the key after its visit.
-	if report.IsWhole && slices.ContainsFunc(report.Put, func(e jobs.Entry) bool { return e.IsMessage() }) {
+	isMessage := func(e jobs.Entry) bool { return e.IsMessage() }
+	if report.IsWhole && slices.ContainsFunc(report.Put, isMessage) {
 		j.run.keys.ObserveAlarm(a)
 	}
 	if q != nil {
@@ -74,7 +80,8 @@ func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report 
 func (j *jobQueues) open(a *lookupclient.Activation) *jobs.Queue {
 	q := j.runner.NewQueue(a.Identity, a.Epoch, linkedKey{j.run, a})
 	j.queues[a] = q
-	private.Of(a).DrainJobsWith(func() <-chan struct{} { return j.drain(q) }, j.run.plan.Serve)
+	drain := func() <-chan struct{} { return j.drain(q) }
+	private.Of(a).DrainJobsWith(drain, j.run.plan.Serve)
 	context.AfterFunc(a.Context(), func() {
 		q.Close()
 		j.mu.Lock()

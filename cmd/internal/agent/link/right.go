@@ -100,8 +100,10 @@ func (s *Server) tryGrant(l *Link, call Frame) (reply Frame, rival *Link) {
 // server's mutex.
 func (l *Link) isBlockedBy(other *Link) bool {
 	sharesTable := other.Table == l.Table && other.tableID == l.tableID
-	isRival := other != l && (sharesTable || (other.takesAlarms() && l.takesAlarms()))
-	return isRival && other.right != rightNone && other.ctx.Err() == nil
+	sharesAlarms := other.takesAlarms() && l.takesAlarms()
+	isRival := other != l && (sharesTable || sharesAlarms)
+	holdsRight := other.right != rightNone && other.ctx.Err() == nil
+	return isRival && holdsRight
 }
 
 // closeIfRecalled completes a recall, unless the link still has work. The caller holds the server's mutex.
@@ -124,13 +126,19 @@ type Wanted struct {
 }
 
 func (w Wanted) matches(l *Link) bool {
-	hasTable := w.Table == "" || (l.Table == w.Table && (l.tableID == "" || l.tableID == w.TableID))
-	lacksDeadline := w.HasDeadline && !l.HasDeadline
-	lacksJobs := w.HasJobs && !l.HasJobs
-	lacksAlarms := w.TakesAlarms && !l.takesAlarms()
-	lacksSweep := w.CanSweep && !l.CanSweep
-	isOpen := l.right != rightRecalled && l.ctx.Err() == nil
-	return isOpen && hasTable && !lacksDeadline && !lacksJobs && !lacksAlarms && !lacksSweep
+	switch {
+	case l.right == rightRecalled, l.ctx.Err() != nil:
+		return false
+	case w.HasDeadline && !l.HasDeadline,
+		w.HasJobs && !l.HasJobs,
+		w.TakesAlarms && !l.takesAlarms(),
+		w.CanSweep && !l.CanSweep:
+		return false
+	case w.Table == "":
+		return true
+	}
+	mayHaveID := l.tableID == "" || l.tableID == w.TableID
+	return l.Table == w.Table && mayHaveID
 }
 
 // ErrNoState indicates that the service has no State that matches a [Wanted].
