@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/berth/berth/placement/certid"
 )
 
 const (
@@ -61,7 +63,8 @@ func (a *Authority) archive(path string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	_, err = writePEM(filepath.Join(dir, fmt.Sprintf("%X.crt", c.SerialNumber.Bytes())), "CERTIFICATE", c.Raw, 0o644, false)
+	name := fmt.Sprintf("%X.crt", c.SerialNumber.Bytes())
+	_, err = writePEM(filepath.Join(dir, name), "CERTIFICATE", c.Raw, 0o644, false)
 	return err
 }
 
@@ -130,22 +133,30 @@ func (a *Authority) RevokeIn(cluster Revocations, send func(der []byte) error, s
 	}
 	var entries []x509.RevocationListEntry
 	for _, l := range lists {
-		if l.signedBy(a.pair.Leaf) {
-			entries = append(entries, l.RevokedCertificateEntries...)
-			if l.Number != nil && l.Number.Cmp(number) > 0 {
-				number = l.Number
-			}
+		if !l.signedBy(a.pair.Leaf) {
+			continue
+		}
+		entries = append(entries, l.RevokedCertificateEntries...)
+		if l.Number != nil && l.Number.Cmp(number) > 0 {
+			number = l.Number
 		}
 	}
-	serials = slices.Clone(serials)
+	serials = slices.Concat(serials, a.ownSerials(cluster.Certificates))
+	return a.writeCRL(successor(number), withSerials(entries, serials), send)
+}
+
+// ownSerials returns the serial numbers of those certificates that a has issued.
+func (a *Authority) ownSerials(certificates []certid.ID) []*big.Int {
 	ownIssuer := issuerOf(a.pair.Leaf)
-	for _, id := range cluster.Certificates {
+	var serials []*big.Int
+	for _, id := range certificates {
 		issuer, digits := id.Split()
-		if serial, ok := new(big.Int).SetString(digits, 16); ok && issuer == ownIssuer {
+		serial, isNumber := new(big.Int).SetString(digits, 16)
+		if isNumber && issuer == ownIssuer {
 			serials = append(serials, serial)
 		}
 	}
-	return a.writeCRL(successor(number), withSerials(entries, serials), send)
+	return serials
 }
 
 func successor(number *big.Int) *big.Int { return new(big.Int).Add(number, big.NewInt(1)) }
@@ -168,7 +179,8 @@ func withSerials(entries []x509.RevocationListEntry, serials []*big.Int) []x509.
 func (a *Authority) IsIn(path string) bool {
 	text, _ := readPEM(path)
 	cas, _ := parseCertificates(text)
-	return slices.ContainsFunc(cas, func(ca *x509.Certificate) bool { return issuerOf(ca) == issuerOf(a.pair.Leaf) })
+	isOwn := func(ca *x509.Certificate) bool { return issuerOf(ca) == issuerOf(a.pair.Leaf) }
+	return slices.ContainsFunc(cas, isOwn)
 }
 
 // StartCRL writes the first, empty list if Revoke would fail with [ErrNoCRL]. It returns the list in
@@ -218,7 +230,8 @@ func (a *Authority) lastCRL() (*x509.RevocationList, error) {
 		return nil, err
 	}
 	last, err := a.readCRL()
-	switch isMissing := errors.Is(err, fs.ErrNotExist); {
+	isMissing := errors.Is(err, fs.ErrNotExist)
+	switch {
 	case isMissing && recorded.Sign() == 0:
 		return nil, fmt.Errorf("%s is missing, and %w", path, ErrNoCRL)
 	case isMissing:
@@ -250,9 +263,13 @@ func (a *Authority) readCRL() (*x509.RevocationList, error) {
 // the CA, so nothing has to renew it.
 func (a *Authority) writeCRL(number *big.Int, entries []x509.RevocationListEntry, send func([]byte) error) (*x509.RevocationList, error) {
 	list := &x509.RevocationList{
-		Number: number, ThisUpdate: time.Now().Add(-clockSkew), NextUpdate: a.NotAfter(), RevokedCertificateEntries: entries,
+		Number:                    number,
+		ThisUpdate:                time.Now().Add(-clockSkew),
+		NextUpdate:                a.NotAfter(),
+		RevokedCertificateEntries: entries,
 	}
-	der, err := x509.CreateRevocationList(rand.Reader, list, a.pair.Leaf, a.pair.PrivateKey.(crypto.Signer)) // as tls.Certificate promises
+	signer := a.pair.PrivateKey.(crypto.Signer) // as tls.Certificate promises
+	der, err := x509.CreateRevocationList(rand.Reader, list, a.pair.Leaf, signer)
 	if err != nil {
 		return nil, fmt.Errorf("the CA in %s cannot sign a CRL: %w", a.dir, err)
 	}
@@ -275,7 +292,8 @@ func (a *Authority) writeCRL(number *big.Int, entries []x509.RevocationListEntry
 // lockFile creates a file that no other process has, and returns the function that removes it.
 // Without the lock, one of two concurrent revocations would be lost.
 func lockFile(path string) (unlock func(), err error) {
-	for begin := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+	begin := time.Now()
+	for {
 		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		switch {
 		case err == nil:
@@ -286,5 +304,6 @@ func lockFile(path string) (unlock func(), err error) {
 		case time.Since(begin) >= crlLockTimeout:
 			return nil, fmt.Errorf("%s exists: if no other process is revoking a certificate, delete it", path)
 		}
+		time.Sleep(20 * time.Millisecond)
 	}
 }

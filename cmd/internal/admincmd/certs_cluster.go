@@ -43,7 +43,7 @@ func (e *unsentError) exitError(path string) error {
 
 // revokeInCluster sends a new list to the cluster, and then writes it. After an [*unsentError], the caller should
 // write a list itself. After any other error, nothing was revoked.
-func (r *revokeCmd) revokeInCluster(ctx context.Context, authority *mtls.Authority, serials []*big.Int) (list *x509.RevocationList, _ error) {
+func (r *revokeCmd) revokeInCluster(ctx context.Context, authority *mtls.Authority, serials []*big.Int) (*x509.RevocationList, error) {
 	servers, files := r.Endpoints()
 	switch {
 	case len(servers) == 0 || files.CA == "":
@@ -51,6 +51,7 @@ func (r *revokeCmd) revokeInCluster(ctx context.Context, authority *mtls.Authori
 	case !authority.IsIn(files.CA):
 		return nil, &unsentError{error: fmt.Errorf("the cluster's CA file %s lacks the CA in %s", files.CA, r.dir)}
 	}
+	var list *x509.RevocationList
 	isConnected := false
 	err := r.WithClient(func(c *lookupclient.Client) error {
 		isConnected = true
@@ -58,14 +59,15 @@ func (r *revokeCmd) revokeInCluster(ctx context.Context, authority *mtls.Authori
 		if err != nil {
 			return err
 		}
-		list, err = authority.RevokeIn(known, func(der []byte) error {
+		sendList := func(der []byte) error {
 			_, err := r.send(ctx, c, der)
 			return err
-		}, serials...)
+		}
+		list, err = authority.RevokeIn(known, sendList, serials...)
 		return err
 	})
 	if !isConnected {
-		return nil, &unsentError{err, true}
+		return nil, &unsentError{error: err, isFailure: true}
 	}
 	if err == nil {
 		r.adviseIfOwn(authority, files.Cert, serials)
@@ -77,10 +79,15 @@ func (r *revokeCmd) revokeInCluster(ctx context.Context, authority *mtls.Authori
 // CA's key, which they have, so no revocation locks them out.
 func (r *revokeCmd) adviseIfOwn(authority *mtls.Authority, path string, serials []*big.Int) {
 	own, err := mtls.ReadCertificate(path)
-	if err == nil && authority.Signed(own) && slices.ContainsFunc(serials, func(s *big.Int) bool { return s.Cmp(own.SerialNumber) == 0 }) {
-		r.Advise(fmt.Sprintf("%s, which this command has used, is revoked too; for a new one, run: berth certs %s --role admin --dir %s",
-			path, safetext.Shell(own.Subject.CommonName), safetext.Shell(r.dir)))
+	if err != nil || !authority.Signed(own) {
+		return
 	}
+	isOwn := func(serial *big.Int) bool { return serial.Cmp(own.SerialNumber) == 0 }
+	if !slices.ContainsFunc(serials, isOwn) {
+		return
+	}
+	reissue := fmt.Sprintf("berth certs %s --role admin --dir %s", safetext.Shell(own.Subject.CommonName), safetext.Shell(r.dir))
+	r.Advise(fmt.Sprintf("%s, which this command has used, is revoked too; for a new one, run: %s", path, reissue))
 }
 
 // send sends a list, which may be nil, and returns the cluster's revocations.
@@ -88,15 +95,23 @@ func (r *revokeCmd) send(ctx context.Context, c *lookupclient.Client, list []byt
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
 	resp, err := apiv1.NewClusterClient(c.Conn()).Revoke(ctx, &apiv1.RevokeRequest{List: list})
-	call, _ := errors.AsType[*lookupclient.Error](err)
-	switch {
-	case call != nil && call.Reason == apiv1.ReasonUnsupportedVersion:
-		err = &unsentError{error: fmt.Errorf("the cluster is below feature level %d", fsm.RevocationLevel)}
-	case call != nil && call.Reason == apiv1.ReasonInvalidArgument: // the cluster has rejected the list
-	case err != nil:
-		err = &unsentError{err, true}
+	if err != nil {
+		return mtls.Revocations{}, markUnsent(err)
 	}
-	return revocationsOf(resp.GetRevocations()), err
+	return revocationsOf(resp.GetRevocations()), nil
+}
+
+// markUnsent turns the error of the call Revoke into an [*unsentError], unless the cluster has rejected the list.
+func markUnsent(err error) error {
+	if call, ok := errors.AsType[*lookupclient.Error](err); ok {
+		switch call.Reason {
+		case apiv1.ReasonInvalidArgument:
+			return err
+		case apiv1.ReasonUnsupportedVersion:
+			return &unsentError{error: fmt.Errorf("the cluster is below feature level %d", fsm.RevocationLevel)}
+		}
+	}
+	return &unsentError{error: err, isFailure: true}
 }
 
 func revocationsOf(m *apiv1.Revocations) mtls.Revocations {
@@ -111,7 +126,8 @@ const revocationDelay = 2 * time.Second
 func warnOfLostRevocations(ctx context.Context, a *cli.App, c *lookupclient.Client, status *apiv1.StatusResponse) {
 	_, files := a.Endpoints()
 	keys, err := mtls.Open(files)
-	if err != nil || keys == nil || keys.RevokedCount() == 0 || status.FeatureLevel < fsm.RevocationLevel {
+	hasRevocations := err == nil && keys != nil && keys.RevokedCount() > 0
+	if !hasRevocations || status.FeatureLevel < fsm.RevocationLevel {
 		return
 	}
 	countMissing := func() int {
@@ -123,14 +139,20 @@ func warnOfLostRevocations(ctx context.Context, a *cli.App, c *lookupclient.Clie
 		}
 		return keys.CountMissingFrom(revocationsOf(resp.Revocations))
 	}
-	if countMissing() == 0 || !ctxtime.Wait(ctx, revocationDelay) { // the server may be about to apply them
+	if countMissing() == 0 {
 		return
 	}
-	if n := countMissing(); n > 0 {
-		status.Warnings = append(status.Warnings, &apiv1.Warning{Code: apiv1.Warning_SETTINGS_DIFFER, Message: fmt.Sprintf(
-			"the cluster accepts %s that %s revokes; run berth certs revoke --refresh, or copy that file to a server",
-			english.Plural(n, "certificate", ""), keys.CRLPath())})
+	// The server may be about to apply them, so count again after that delay.
+	if !ctxtime.Wait(ctx, revocationDelay) {
+		return
 	}
+	missing := countMissing()
+	if missing == 0 {
+		return
+	}
+	message := fmt.Sprintf("the cluster accepts %s that %s revokes; run berth certs revoke --refresh, or copy that file to a server",
+		english.Plural(missing, "certificate", ""), keys.CRLPath())
+	status.Warnings = append(status.Warnings, &apiv1.Warning{Code: apiv1.Warning_SETTINGS_DIFFER, Message: message})
 }
 
 // removedCertificateText says what the removal of a server has done to its certificate. It is empty without TLS.
