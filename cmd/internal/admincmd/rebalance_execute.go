@@ -160,7 +160,7 @@ func (r *rebalanceCmd) recordResult(line *apiv1.RebalanceMove, bar *cli.Progress
 func outcomeText(line *apiv1.RebalanceMove) string {
 	switch line.Outcome {
 	case apiv1.RebalanceMove_ELSEWHERE:
-		return fmt.Sprintf("the target was no longer eligible, so it was placed on %s", line.Member)
+		return "placed on " + line.Member + ", because the target has refused it, has failed to load it, or is no longer eligible"
 	case apiv1.RebalanceMove_OVERTAKEN:
 		return "no longer needed: " + line.Error.GetMessage()
 	case apiv1.RebalanceMove_UNFINISHED:

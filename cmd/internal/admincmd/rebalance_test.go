@@ -120,7 +120,8 @@ func TestRebalance_ReportsOutcomes(t *testing.T) {
 		t.Errorf("result = %v, want 5 moved, 2 overtaken, and one each rejected, elsewhere and unfinished", a)
 	}
 	for _, want := range []string{
-		"cart/0 to m2: no longer needed: details", "cart/2 to m2: rejected: NO_ELIGIBLE_MEMBER  details", "cart/3 to m2: the target was no longer eligible, so it was placed on m3",
+		"cart/0 to m2: no longer needed: details", "cart/2 to m2: rejected: NO_ELIGIBLE_MEMBER  details",
+		"cart/3 to m2: placed on m3, because the target has refused it",
 		"cart/4 to m2: still in progress: move of cart/4 is still in progress, waiting for m1 to stop it",
 		"moved 5 of 10 in ", "; 1 placed elsewhere; 2 no longer needed; 1 still in progress; 1 rejected\n",
 	} {

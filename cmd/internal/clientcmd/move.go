@@ -70,7 +70,8 @@ func (cmd *moveCmd) move(ctx context.Context, c *lookupclient.Client, r lookupcl
 		return err
 	}
 	if p.Member != r.To {
-		cmd.Logf("note: %s was no longer eligible, so the identity was placed on %s", r.To, p.Member)
+		cmd.Logf("note: the identity was placed on %s, because %s has refused it, has failed to load it, or is no longer eligible",
+			p.Member, r.To)
 	}
 	resp := &apiv1.MoveResponse{Done: true, Placement: &apiv1.Placement{
 		Kind:     p.Identity.Kind,
