@@ -82,9 +82,14 @@ func TestStatusAdvice_LocksAfterRestore(t *testing.T) {
 	withStatusLab(t, nil, func(l *statusLab) {
 		l.Restore(l.Save())
 		out := l.expect("status --strict --wait 1m --server s1:7420", 0, "grants no lock for at least 6m")
-		const cron = "lock run job --server s1:7420 --quiet --conflict-exit-code 0 "
-		l.expect(cron+"-- false", 0, "not started", "the cluster was restored")
-		l.expect(cron+"--wait 2s -- false", 0, "not started", "the cluster was restored")
+		// No other machine runs the job, so no run may report success.
+		const job = "lock run job --server s1:7420 "
+		const cron = job + "--quiet --conflict-exit-code 0 "
+		l.expect(cron+"-- false", 5, "not started", "the cluster was restored")
+		l.expect(cron+"--wait 2s -- false", 5, "not started", "the cluster was restored")
+		l.expect(cron+"-o json -- false", 5)
+		l.expect(job+"--conflict-exit-code 0 -- false", 5, "the cluster was restored")
+		l.expect(job+"--conflict-exit-code 75 -- false", 75, "the cluster was restored")
 		advice := regexp.MustCompile(`berth lock release '(.+)' --session (\d+)`).FindStringSubmatch(out)
 		if advice == nil {
 			l.t.Fatalf("got no command that ends the wait:\n%s", out)

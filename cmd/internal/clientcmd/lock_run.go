@@ -67,7 +67,7 @@ command, even without the dashes before it.`
 	c.Flags().BoolVarP(&r.quiet, "quiet", "q", false, "print nothing if the lock is acquired, released or busy")
 	cli.IgnoreEnvironment(c.Flags(), "quiet") // scripts set BERTH_QUIET for berth place
 	c.Flags().IntVar(&r.conflictStatus, "conflict-exit-code", cli.ExitLost,
-		"exit status if the lock is busy, or still busy after --wait, 0 to 255")
+		"exit status if the lock is busy, or still busy after --wait, 0 to 255; never 0 while a restored cluster grants no locks")
 	a.AddClientFlags(c)
 	return c
 }
@@ -184,12 +184,7 @@ func (r *lockRunCmd) notStarted(ctx context.Context, c *lookupclient.Client, err
 		return err // it is reported as an interruption
 	}
 	if isBusy(err) {
-		if !r.quiet {
-			r.Report(ctx, err)
-		} else if r.Printer.Format == output.Table {
-			r.noteRestore(ctx, c, err)
-		}
-		return &cli.ExitError{Status: r.conflictStatus}
+		return r.reportBusy(ctx, c, err)
 	}
 	call, ok := errors.AsType[*lookupclient.Error](err)
 	if !ok {
@@ -208,18 +203,33 @@ func (r *lockRunCmd) notStarted(ctx context.Context, c *lookupclient.Client, err
 	return &explained
 }
 
-// noteRestore prints a note if the lock is busy only because the cluster was restored. No machine runs
-// the job then, so a quiet run must not look like one that another machine has won.
-func (r *lockRunCmd) noteRestore(ctx context.Context, c *lookupclient.Client, busy error) {
+// reportBusy returns the result of a run whose lock is busy. If a restore is the cause, no machine runs the
+// job, so the run must not look like one that another machine has won.
+func (r *lockRunCmd) reportBusy(ctx context.Context, c *lookupclient.Client, busy error) error {
+	restored := r.restoreError(ctx, c, busy)
+	if !r.quiet {
+		r.Report(ctx, busy)
+	} else if restored != nil && r.Printer.Format == output.Table {
+		r.Logf("note: the command was not started: %v", restored)
+	}
+	if restored != nil && r.conflictStatus == 0 {
+		return &cli.ExitError{Status: cli.ExitLost}
+	}
+	return &cli.ExitError{Status: r.conflictStatus}
+}
+
+// restoreError returns the cluster's explanation if the lock is busy only because of a restore, and otherwise nil.
+func (r *lockRunCmd) restoreError(ctx context.Context, c *lookupclient.Client, busy error) error {
 	if call, ok := errors.AsType[*lookupclient.Error](busy); ok && call.Metadata["token"] != "" {
-		return // the lock has a holder
+		return nil // the lock has a holder
 	}
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
 	_, err := apiv1.NewLocksClient(c.Conn()).GetLock(ctx, &apiv1.GetLockRequest{Name: r.name})
-	if errors.Is(err, lookupclient.ErrLockHeld) { // GetLock has that error only after a restore
-		r.Logf("note: the command was not started: %v", err)
+	if !errors.Is(err, lookupclient.ErrLockHeld) { // GetLock has that error only after a restore
+		return nil
 	}
+	return err
 }
 
 func (r *lockRunCmd) noteNewCommand() {
