@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"iter"
+	"strings"
 	"unsafe"
 
 	"github.com/berth/berth/placement"
@@ -98,6 +99,16 @@ type Cluster struct {
 
 // ServerSettingsBytesMax is the length limit of [Cluster.ServerSettings].
 const ServerSettingsBytesMax = 1024
+
+// ParseServerSettings returns the values in a text like [Cluster.ServerSettings], by their names.
+func ParseServerSettings(text string) map[string]string {
+	values := map[string]string{}
+	for pair := range strings.FieldsSeq(text) {
+		name, value, _ := strings.Cut(pair, "=")
+		values[name] = value
+	}
+	return values
+}
 
 // Server is the registration of one server in the Raft group.
 type Server struct {

@@ -786,7 +786,8 @@ const (
 	RebalanceMove_PLANNED RebalanceMove_Outcome = 1
 	// The target member owns the identity.
 	RebalanceMove_MOVED RebalanceMove_Outcome = 2
-	// Another member owns the identity, because the target was no longer eligible.
+	// Another member owns the identity, because the target was no longer eligible, has refused it,
+	// or has failed to load it.
 	RebalanceMove_ELSEWHERE RebalanceMove_Outcome = 3
 	// The identity was released, or moved by another client, before this move started.
 	RebalanceMove_OVERTAKEN RebalanceMove_Outcome = 4
@@ -14294,6 +14295,8 @@ type SnapshotInfo struct {
 	Alarms uint64 `protobuf:"varint,60,opt,name=alarms,proto3" json:"alarms,omitempty"`
 	// The number of revoked certificates.
 	Revoked uint32 `protobuf:"varint,70,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// The settings that the servers share, by the names of their flags. Empty below feature level 8.
+	ClusterSettings map[string]string `protobuf:"bytes,71,rep,name=cluster_settings,json=clusterSettings,proto3" json:"cluster_settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The numbers of open sessions and of locks that have a holder or a waiter.
 	Sessions      uint64 `protobuf:"varint,30,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Locks         uint64 `protobuf:"varint,31,opt,name=locks,proto3" json:"locks,omitempty"`
@@ -14504,6 +14507,13 @@ func (x *SnapshotInfo) GetRevoked() uint32 {
 		return x.Revoked
 	}
 	return 0
+}
+
+func (x *SnapshotInfo) GetClusterSettings() map[string]string {
+	if x != nil {
+		return x.ClusterSettings
+	}
+	return nil
 }
 
 func (x *SnapshotInfo) GetSessions() uint64 {
@@ -17697,7 +17707,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[215]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17709,7 +17719,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[215]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17785,7 +17795,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[216]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17797,7 +17807,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[216]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17828,14 +17838,14 @@ func (x *SnapshotDiff_KindChange) GetTo() *Kind {
 }
 
 // FactChange is a difference in a block, a server, a move in progress, a kept identity, an
-// alarm, the rebalancer's settings, or a member that is live in both snapshots.
+// alarm, the cluster's or the rebalancer's settings, or a member that is live in both snapshots.
 type SnapshotDiff_FactChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "alarm", "block", "kept", "member", "move", "rebalancer", "revocation" or "server". Further
-	// settings of a member are "member-address", "member-caller", "member-drain", "member-kinds"
-	// and "member-labels".
+	// "alarm", "block", "cluster", "kept", "member", "move", "rebalancer", "revocation" or "server".
+	// Further settings of a member are "member-address", "member-caller", "member-drain",
+	// "member-kinds" and "member-labels".
 	What string `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
-	// The identity, the member, the server, the certificate or the rebalancer's setting.
+	// The identity, the member, the server, the certificate or the setting.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// A human-readable description of the item in each snapshot. Empty if it is absent there.
 	From          string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
@@ -17846,7 +17856,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[217]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17858,7 +17868,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[217]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17925,7 +17935,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[218]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17937,7 +17947,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[218]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18014,7 +18024,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[219]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18026,7 +18036,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[219]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18104,7 +18114,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[220]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18116,7 +18126,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[220]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18169,7 +18179,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[221]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18181,7 +18191,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[221]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18240,7 +18250,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[222]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18252,7 +18262,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[222]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19472,7 +19482,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06stored\x183 \x01(\bR\x06stored\x12*\n" +
 	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\"\n" +
 	"\fSaveResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xef\x06\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x8b\b\n" +
 	"\fSnapshotInfo\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
@@ -19503,13 +19513,17 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04time\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04kept\x182 \x01(\rR\x04kept\x12\x16\n" +
 	"\x06alarms\x18< \x01(\x04R\x06alarms\x12\x18\n" +
-	"\arevoked\x18F \x01(\rR\arevoked\x12\x1a\n" +
+	"\arevoked\x18F \x01(\rR\arevoked\x12V\n" +
+	"\x10cluster_settings\x18G \x03(\v2+.berth.v1.SnapshotInfo.ClusterSettingsEntryR\x0fclusterSettings\x12\x1a\n" +
 	"\bsessions\x18\x1e \x01(\x04R\bsessions\x12\x14\n" +
 	"\x05locks\x18\x1f \x01(\x04R\x05locks\x1aS\n" +
 	"\tKindCount\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\asettled\x18\x02 \x01(\x04R\asettled\x12\x18\n" +
-	"\apending\x18\x03 \x01(\x04R\apending\"\xf8\x01\n" +
+	"\apending\x18\x03 \x01(\x04R\apending\x1aB\n" +
+	"\x14ClusterSettingsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf8\x01\n" +
 	"\x0fSnapshotRestore\x12*\n" +
 	"\x04from\x18\x01 \x01(\v2\x16.berth.v1.SnapshotInfoR\x04from\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x18\n" +
@@ -19978,7 +19992,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 16)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 223)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 224)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -20211,46 +20225,47 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	nil,                                // 228: berth.v1.Welcome.PeerKeysEntry
 	nil,                                // 229: berth.v1.ServerStatusResponse.SettingsEntry
 	(*SnapshotInfo_KindCount)(nil),     // 230: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 231: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 232: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 233: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 234: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 235: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 236: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 237: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 238: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 239: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 240: google.protobuf.Duration
+	nil,                                // 231: berth.v1.SnapshotInfo.ClusterSettingsEntry
+	(*SnapshotDiff_Counts)(nil),        // 232: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 233: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 234: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 235: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 236: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 237: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 238: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 239: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 240: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 241: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	239, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	240, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	240, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	240, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	241, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	241, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
 	214, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	240, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	241, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	240, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	241, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	17,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	20,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	24,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	239, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	239, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	239, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	239, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	240, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	240, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	240, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	240, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
 	215, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	239, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	240, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	25,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	45,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
 	48,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	240, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	240, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	240, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	241, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	241, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	241, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	16,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	240, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	241, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	28,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	20,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	17,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -20268,11 +20283,11 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	17,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	21,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	29,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	240, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	241, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	17,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	20,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	29,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	240, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	241, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	17,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	20,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -20288,27 +20303,27 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	216, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
 	17,  // 63: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	30,  // 64: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	239, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	240, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	2,   // 66: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
 	45,  // 67: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	20,  // 68: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	239, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	240, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	240, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	241, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
 	2,   // 71: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
 	48,  // 72: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
 	20,  // 73: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
 	29,  // 74: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
 	20,  // 75: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
 	3,   // 76: berth.v1.Job.state:type_name -> berth.v1.Job.State
-	239, // 77: berth.v1.Job.due:type_name -> google.protobuf.Timestamp
-	239, // 78: berth.v1.Job.failed_at:type_name -> google.protobuf.Timestamp
-	239, // 79: berth.v1.Job.running_since:type_name -> google.protobuf.Timestamp
+	240, // 77: berth.v1.Job.due:type_name -> google.protobuf.Timestamp
+	240, // 78: berth.v1.Job.failed_at:type_name -> google.protobuf.Timestamp
+	240, // 79: berth.v1.Job.running_since:type_name -> google.protobuf.Timestamp
 	53,  // 80: berth.v1.ListJobsResponse.jobs:type_name -> berth.v1.Job
 	21,  // 81: berth.v1.ListJobsResponse.unreadable:type_name -> berth.v1.Error
 	53,  // 82: berth.v1.DropJobResponse.job:type_name -> berth.v1.Job
 	217, // 83: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	4,   // 84: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	240, // 85: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	241, // 85: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	2,   // 86: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
 	62,  // 87: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	20,  // 88: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
@@ -20318,17 +20333,17 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	29,  // 92: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	62,  // 93: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	20,  // 94: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	240, // 95: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	241, // 95: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	20,  // 96: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
 	20,  // 97: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
 	74,  // 98: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
 	74,  // 99: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	239, // 100: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	239, // 101: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	240, // 100: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	240, // 101: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	2,   // 102: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
 	76,  // 103: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	20,  // 104: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	240, // 105: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	241, // 105: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	29,  // 106: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	76,  // 107: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	17,  // 108: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
@@ -20336,33 +20351,33 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	29,  // 110: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	20,  // 111: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
 	218, // 112: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	240, // 113: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	241, // 113: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	2,   // 114: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
 	83,  // 115: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	20,  // 116: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	29,  // 117: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
 	219, // 118: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	240, // 119: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	241, // 119: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	83,  // 120: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	20,  // 121: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	240, // 122: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	241, // 122: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
 	88,  // 123: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	91,  // 124: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
 	20,  // 125: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
 	5,   // 126: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
 	220, // 127: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
 	221, // 128: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
-	240, // 129: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	241, // 129: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
 	29,  // 130: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
 	88,  // 131: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
 	20,  // 132: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	240, // 133: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	240, // 134: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	240, // 135: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	241, // 133: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	241, // 134: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	241, // 135: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	29,  // 136: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
 	94,  // 137: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
 	20,  // 138: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	240, // 139: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	241, // 139: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
 	99,  // 140: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
 	29,  // 141: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
 	20,  // 142: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
@@ -20372,22 +20387,22 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	106, // 146: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
 	6,   // 147: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
 	7,   // 148: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	240, // 149: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	239, // 150: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	241, // 149: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	240, // 150: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
 	6,   // 151: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	240, // 152: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	240, // 153: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	241, // 152: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	241, // 153: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
 	29,  // 154: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	240, // 155: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	240, // 156: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	241, // 155: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	241, // 156: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
 	20,  // 157: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	240, // 158: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	241, // 158: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
 	99,  // 159: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
 	29,  // 160: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
 	20,  // 161: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
 	29,  // 162: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
 	105, // 163: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	240, // 164: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	241, // 164: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
 	20,  // 165: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
 	2,   // 166: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
 	105, // 167: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
@@ -20417,7 +20432,7 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	225, // 191: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
 	124, // 192: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
 	226, // 193: berth.v1.Keepalive.stuck_jobs:type_name -> berth.v1.Keepalive.StuckJobsEntry
-	240, // 194: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
+	241, // 194: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
 	227, // 195: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
 	119, // 196: berth.v1.Confirm.held:type_name -> berth.v1.Held
 	127, // 197: berth.v1.Failed.failures:type_name -> berth.v1.Failure
@@ -20440,11 +20455,11 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	144, // 214: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
 	148, // 215: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
 	154, // 216: berth.v1.ToMember.job_call:type_name -> berth.v1.JobCall
-	240, // 217: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	241, // 217: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
 	175, // 218: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
 	172, // 219: berth.v1.Welcome.revocations:type_name -> berth.v1.Revocations
 	228, // 220: berth.v1.Welcome.peer_keys:type_name -> berth.v1.Welcome.PeerKeysEntry
-	240, // 221: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	241, // 221: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
 	175, // 222: berth.v1.Alive.servers:type_name -> berth.v1.Servers
 	172, // 223: berth.v1.Alive.revocations:type_name -> berth.v1.Revocations
 	119, // 224: berth.v1.Activate.held:type_name -> berth.v1.Held
@@ -20458,14 +20473,14 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	8,   // 232: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
 	119, // 233: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
 	149, // 234: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	240, // 235: berth.v1.JobCall.timeout:type_name -> google.protobuf.Duration
+	241, // 235: berth.v1.JobCall.timeout:type_name -> google.protobuf.Duration
 	54,  // 236: berth.v1.JobCall.list:type_name -> berth.v1.ListJobsRequest
 	56,  // 237: berth.v1.JobCall.retry:type_name -> berth.v1.RetryJobsRequest
 	58,  // 238: berth.v1.JobCall.drop:type_name -> berth.v1.DropJobRequest
 	60,  // 239: berth.v1.JobCall.sweep:type_name -> berth.v1.SweepJobsRequest
 	155, // 240: berth.v1.JobCall.inspect:type_name -> berth.v1.JobList
 	16,  // 241: berth.v1.JobCall.repaired:type_name -> berth.v1.Identity
-	240, // 242: berth.v1.JobCall.age:type_name -> google.protobuf.Duration
+	241, // 242: berth.v1.JobCall.age:type_name -> google.protobuf.Duration
 	53,  // 243: berth.v1.JobList.jobs:type_name -> berth.v1.Job
 	21,  // 244: berth.v1.JobReply.error:type_name -> berth.v1.Error
 	55,  // 245: berth.v1.JobReply.list:type_name -> berth.v1.ListJobsResponse
@@ -20478,21 +20493,21 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	25,  // 252: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
 	162, // 253: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
 	164, // 254: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	239, // 255: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	240, // 255: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
 	166, // 256: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
 	163, // 257: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
 	165, // 258: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
 	161, // 259: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
 	160, // 260: berth.v1.StatusResponse.overdue_alarm:type_name -> berth.v1.OverdueAlarm
 	159, // 261: berth.v1.StatusResponse.stuck_jobs:type_name -> berth.v1.StuckJobs
-	240, // 262: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
+	241, // 262: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
 	9,   // 263: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
 	1,   // 264: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	240, // 265: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	241, // 265: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
 	1,   // 266: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	239, // 267: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	240, // 268: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	240, // 269: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	240, // 267: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	241, // 268: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	241, // 269: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
 	167, // 270: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
 	229, // 271: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
 	175, // 272: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
@@ -20505,196 +20520,197 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	230, // 279: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
 	62,  // 280: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
 	83,  // 281: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	239, // 282: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
-	186, // 283: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	186, // 284: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	186, // 285: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	231, // 286: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	231, // 287: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	232, // 288: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	233, // 289: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	189, // 290: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	10,  // 291: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	106, // 292: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	106, // 293: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	11,  // 294: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	17,  // 295: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	17,  // 296: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	189, // 297: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	232, // 298: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	233, // 299: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	234, // 300: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	235, // 301: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	236, // 302: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	237, // 303: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	194, // 304: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	12,  // 305: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	21,  // 306: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 307: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	197, // 308: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	20,  // 309: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	239, // 310: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	13,  // 311: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	15,  // 312: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	201, // 313: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	202, // 314: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	206, // 315: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	200, // 316: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	239, // 317: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	14,  // 318: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	17,  // 319: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	62,  // 320: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	105, // 321: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	94,  // 322: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	83,  // 323: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	76,  // 324: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	240, // 325: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
-	15,  // 326: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
-	2,   // 327: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
-	206, // 328: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
-	205, // 329: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
-	20,  // 330: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
-	239, // 331: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
-	239, // 332: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
-	239, // 333: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	15,  // 334: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	62,  // 335: berth.v1.Event.joined:type_name -> berth.v1.Member
-	6,   // 336: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	76,  // 337: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	239, // 338: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	83,  // 339: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
-	83,  // 340: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
-	209, // 341: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	208, // 342: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	209, // 343: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	22,  // 344: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	31,  // 345: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	107, // 346: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	111, // 347: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	36,  // 348: berth.v1.Call.remove:type_name -> berth.v1.RemoveRequest
-	213, // 349: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	20,  // 350: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	212, // 351: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	211, // 352: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	17,  // 353: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	21,  // 354: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	23,  // 355: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	32,  // 356: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	108, // 357: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	112, // 358: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	37,  // 359: berth.v1.CallResult.remove:type_name -> berth.v1.RemoveResponse
-	83,  // 360: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	83,  // 361: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	238, // 362: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	22,  // 363: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	26,  // 364: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	31,  // 365: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	33,  // 366: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	36,  // 367: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	38,  // 368: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	40,  // 369: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	42,  // 370: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
-	46,  // 371: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	49,  // 372: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	51,  // 373: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	195, // 374: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	198, // 375: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	63,  // 376: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	65,  // 377: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	67,  // 378: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	69,  // 379: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	71,  // 380: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	120, // 381: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	73,  // 382: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	77,  // 383: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	79,  // 384: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	81,  // 385: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	54,  // 386: berth.v1.Jobs.ListJobs:input_type -> berth.v1.ListJobsRequest
-	56,  // 387: berth.v1.Jobs.RetryJobs:input_type -> berth.v1.RetryJobsRequest
-	58,  // 388: berth.v1.Jobs.DropJob:input_type -> berth.v1.DropJobRequest
-	60,  // 389: berth.v1.Jobs.SweepJobs:input_type -> berth.v1.SweepJobsRequest
-	84,  // 390: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	86,  // 391: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	89,  // 392: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	92,  // 393: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	95,  // 394: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	97,  // 395: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	100, // 396: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	102, // 397: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	107, // 398: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	109, // 399: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	111, // 400: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	113, // 401: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	115, // 402: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	117, // 403: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	157, // 404: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	168, // 405: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	170, // 406: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	176, // 407: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	203, // 408: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
-	178, // 409: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	180, // 410: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	182, // 411: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	173, // 412: berth.v1.Cluster.Revoke:input_type -> berth.v1.RevokeRequest
-	184, // 413: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	207, // 414: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	23,  // 415: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	27,  // 416: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	32,  // 417: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	34,  // 418: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	37,  // 419: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	39,  // 420: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	41,  // 421: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	43,  // 422: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
-	47,  // 423: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	50,  // 424: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	52,  // 425: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	196, // 426: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	199, // 427: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	64,  // 428: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	66,  // 429: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	68,  // 430: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	70,  // 431: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	72,  // 432: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	135, // 433: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	75,  // 434: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	78,  // 435: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	80,  // 436: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	82,  // 437: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	55,  // 438: berth.v1.Jobs.ListJobs:output_type -> berth.v1.ListJobsResponse
-	57,  // 439: berth.v1.Jobs.RetryJobs:output_type -> berth.v1.RetryJobsResponse
-	59,  // 440: berth.v1.Jobs.DropJob:output_type -> berth.v1.DropJobResponse
-	61,  // 441: berth.v1.Jobs.SweepJobs:output_type -> berth.v1.SweepJobsResponse
-	85,  // 442: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	87,  // 443: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	90,  // 444: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	93,  // 445: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	96,  // 446: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	98,  // 447: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	101, // 448: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	103, // 449: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	108, // 450: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	110, // 451: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	112, // 452: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	114, // 453: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	116, // 454: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	118, // 455: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	158, // 456: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	169, // 457: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	171, // 458: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	177, // 459: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	204, // 460: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
-	179, // 461: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	181, // 462: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	183, // 463: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	174, // 464: berth.v1.Cluster.Revoke:output_type -> berth.v1.RevokeResponse
-	185, // 465: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	210, // 466: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	415, // [415:467] is the sub-list for method output_type
-	363, // [363:415] is the sub-list for method input_type
-	363, // [363:363] is the sub-list for extension type_name
-	363, // [363:363] is the sub-list for extension extendee
-	0,   // [0:363] is the sub-list for field type_name
+	240, // 282: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
+	231, // 283: berth.v1.SnapshotInfo.cluster_settings:type_name -> berth.v1.SnapshotInfo.ClusterSettingsEntry
+	186, // 284: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	186, // 285: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	186, // 286: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	232, // 287: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	232, // 288: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	233, // 289: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	234, // 290: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	189, // 291: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	10,  // 292: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	106, // 293: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	106, // 294: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	11,  // 295: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	17,  // 296: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	17,  // 297: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	189, // 298: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	233, // 299: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	234, // 300: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	235, // 301: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	236, // 302: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	237, // 303: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	238, // 304: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	194, // 305: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	12,  // 306: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	21,  // 307: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 308: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	197, // 309: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	20,  // 310: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	240, // 311: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	13,  // 312: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	15,  // 313: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	201, // 314: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	202, // 315: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	206, // 316: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	200, // 317: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	240, // 318: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	14,  // 319: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	17,  // 320: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	62,  // 321: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	105, // 322: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	94,  // 323: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	83,  // 324: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	76,  // 325: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	241, // 326: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
+	15,  // 327: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
+	2,   // 328: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
+	206, // 329: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
+	205, // 330: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
+	20,  // 331: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
+	240, // 332: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
+	240, // 333: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
+	240, // 334: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	15,  // 335: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	62,  // 336: berth.v1.Event.joined:type_name -> berth.v1.Member
+	6,   // 337: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	76,  // 338: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	240, // 339: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	83,  // 340: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
+	83,  // 341: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
+	209, // 342: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	208, // 343: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	209, // 344: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	22,  // 345: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	31,  // 346: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	107, // 347: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	111, // 348: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	36,  // 349: berth.v1.Call.remove:type_name -> berth.v1.RemoveRequest
+	213, // 350: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	20,  // 351: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	212, // 352: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	211, // 353: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	17,  // 354: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	21,  // 355: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	23,  // 356: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	32,  // 357: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	108, // 358: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	112, // 359: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	37,  // 360: berth.v1.CallResult.remove:type_name -> berth.v1.RemoveResponse
+	83,  // 361: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	83,  // 362: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	239, // 363: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	22,  // 364: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	26,  // 365: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	31,  // 366: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	33,  // 367: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	36,  // 368: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	38,  // 369: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	40,  // 370: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	42,  // 371: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
+	46,  // 372: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	49,  // 373: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	51,  // 374: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	195, // 375: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	198, // 376: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	63,  // 377: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	65,  // 378: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	67,  // 379: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	69,  // 380: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	71,  // 381: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	120, // 382: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	73,  // 383: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	77,  // 384: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	79,  // 385: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	81,  // 386: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	54,  // 387: berth.v1.Jobs.ListJobs:input_type -> berth.v1.ListJobsRequest
+	56,  // 388: berth.v1.Jobs.RetryJobs:input_type -> berth.v1.RetryJobsRequest
+	58,  // 389: berth.v1.Jobs.DropJob:input_type -> berth.v1.DropJobRequest
+	60,  // 390: berth.v1.Jobs.SweepJobs:input_type -> berth.v1.SweepJobsRequest
+	84,  // 391: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	86,  // 392: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	89,  // 393: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	92,  // 394: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	95,  // 395: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	97,  // 396: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	100, // 397: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	102, // 398: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	107, // 399: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	109, // 400: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	111, // 401: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	113, // 402: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	115, // 403: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	117, // 404: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	157, // 405: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	168, // 406: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	170, // 407: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	176, // 408: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	203, // 409: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
+	178, // 410: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	180, // 411: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	182, // 412: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	173, // 413: berth.v1.Cluster.Revoke:input_type -> berth.v1.RevokeRequest
+	184, // 414: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	207, // 415: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	23,  // 416: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	27,  // 417: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	32,  // 418: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	34,  // 419: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	37,  // 420: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	39,  // 421: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	41,  // 422: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	43,  // 423: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
+	47,  // 424: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	50,  // 425: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	52,  // 426: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	196, // 427: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	199, // 428: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	64,  // 429: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	66,  // 430: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	68,  // 431: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	70,  // 432: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	72,  // 433: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	135, // 434: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	75,  // 435: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	78,  // 436: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	80,  // 437: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	82,  // 438: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	55,  // 439: berth.v1.Jobs.ListJobs:output_type -> berth.v1.ListJobsResponse
+	57,  // 440: berth.v1.Jobs.RetryJobs:output_type -> berth.v1.RetryJobsResponse
+	59,  // 441: berth.v1.Jobs.DropJob:output_type -> berth.v1.DropJobResponse
+	61,  // 442: berth.v1.Jobs.SweepJobs:output_type -> berth.v1.SweepJobsResponse
+	85,  // 443: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	87,  // 444: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	90,  // 445: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	93,  // 446: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	96,  // 447: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	98,  // 448: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	101, // 449: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	103, // 450: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	108, // 451: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	110, // 452: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	112, // 453: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	114, // 454: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	116, // 455: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	118, // 456: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	158, // 457: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	169, // 458: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	171, // 459: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	177, // 460: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	204, // 461: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
+	179, // 462: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	181, // 463: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	183, // 464: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	174, // 465: berth.v1.Cluster.Revoke:output_type -> berth.v1.RevokeResponse
+	185, // 466: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	210, // 467: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	416, // [416:468] is the sub-list for method output_type
+	364, // [364:416] is the sub-list for method input_type
+	364, // [364:364] is the sub-list for extension type_name
+	364, // [364:364] is the sub-list for extension extendee
+	0,   // [0:364] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -20768,7 +20784,7 @@ func file_lookupclient_apiv1_berth_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      16,
-			NumMessages:   223,
+			NumMessages:   224,
 			NumExtensions: 0,
 			NumServices:   11,
 		},

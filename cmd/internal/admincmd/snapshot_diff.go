@@ -24,8 +24,8 @@ func snapshotDiffCommand(a *cli.App) *cobra.Command {
 		})
 	c.Long = `Show which identities were placed, removed and moved between two snapshots, by kind and by member.
 Also show changes to lock holders, members, servers, revocations, blocks, alarms, kept identities and
-moves in progress, and to the settings of members, kinds and the rebalancer. With -o jsonl, each change is
-one line. No cluster is needed.
+moves in progress, to the feature level, and to the settings of the cluster, members, kinds and the
+rebalancer. With -o jsonl, each change is one line. No cluster is needed.
 
 --exit-code ignores the rebalancer's settings, and a member's address, caller, kinds, labels and
 drain settings. To detect those too, test whether -o jsonl prints anything.`

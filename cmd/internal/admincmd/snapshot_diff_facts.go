@@ -18,9 +18,13 @@ import (
 type fact struct{ what, name string }
 
 // facts returns a description of each alarm, block, kept identity, member, move in progress,
-// revocation and server. The descriptions appear in the JSON output.
+// revocation, server and setting of the cluster. The descriptions appear in the JSON output.
 func facts(v *snapshot.View) map[fact]string {
 	all := map[fact]string{}
+	all[fact{"cluster", "feature-level"}] = fmt.Sprint(v.Cluster.FeatureLevel)
+	for name, value := range snapshot.ParseServerSettings(v.Cluster.ServerSettings) {
+		all[fact{"cluster", name}] = value
+	}
 	for a := range v.Alarms() {
 		all[fact{"alarm", a.Identity.String()}] = "at " + time.UnixMilli(int64(a.Due)).UTC().Format(time.RFC3339Nano)
 	}

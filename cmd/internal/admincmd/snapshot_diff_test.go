@@ -17,6 +17,7 @@ type storedSettings struct {
 	Member     placement.Member
 	Kind       placement.KindSettings
 	Rebalancer placement.RebalancerSettings
+	Cluster    snapshot.Cluster
 }
 
 // ignoredByDiff has the fields that are not settings, with the reason.
@@ -25,19 +26,33 @@ var ignoredByDiff = map[string]string{
 	"Member.Ended":       "an ended member is reported as gone",
 	"Member.Unhealthy":   "the leader observes it, and a restart clears it",
 	"Member.hash":        "it follows from the name",
+
+	"Cluster.ID":            "a note reports another cluster",
+	"Cluster.Seed":          "it is secret",
+	"Cluster.Generation":    "it only numbers the epochs",
+	"Cluster.EpochBase":     "it only numbers the epochs",
+	"Cluster.MaxReadLease":  "it follows from the settings",
+	"Cluster.MaxMemberTTL":  "it follows from the settings",
+	"Cluster.MaxSessionTTL": "it follows from the sessions",
+	"Cluster.Rebalancer":    "its fields are changed one by one",
 }
 
 // onlyShown has the fields of a member that --exit-code ignores.
 var onlyShown = []string{"Member.Address", "Member.Caller", "Member.Kinds", "Member.Labels", "Member.DrainRate", "Member.Drained"}
 
 // otherNames has a second value for each setting that accepts only certain names.
-var otherNames = map[string]string{"Kind.Strategy": "least-loaded", "Kind.RebalanceBy": "requests"}
+var otherNames = map[string]string{
+	"Kind.Strategy":          "least-loaded",
+	"Kind.RebalanceBy":       "requests",
+	"Cluster.ServerSettings": "member-ttl=1m0s timing=lan",
+}
 
 func sampleSettings() *storedSettings {
 	s := &storedSettings{
 		Member: placement.Member{ID: "m1", Incarnation: 1, Address: "h:1", Kinds: []string{"cart"}, State: placement.MemberLive},
 		Kind:   placement.KindSettings{MinMembers: 2, Rebalance: true, ConfirmMs: placement.ConfirmMsMin},
 	}
+	s.Cluster = snapshot.Cluster{ID: "c", FeatureLevel: 7, ServerSettings: "member-ttl=5s timing=lan"}
 	s.Member.Normalize()
 	s.Kind.Normalize()
 	return s
@@ -47,7 +62,9 @@ func (s *storedSettings) view(t *testing.T) *snapshot.View {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(1, 1)
 	e.AdvanceTime(86_400_000)
-	e.SetCluster(snapshot.Cluster{ID: "c", Rebalancer: s.Rebalancer})
+	cluster := s.Cluster
+	cluster.Rebalancer = s.Rebalancer
+	e.SetCluster(cluster)
 	if err := e.SetKind("cart", s.Kind); err != nil {
 		t.Fatal(err)
 	}
@@ -131,5 +148,25 @@ func TestSnapshotDiff_Restart(t *testing.T) {
 	text, differ := diffOutput(t, output.Table, sampleSettings().view(t), restarted.view(t))
 	if differ || !strings.Contains(text, "h:2") || strings.Count(text, "1970-01-02T00:00:00Z") != 2 {
 		t.Errorf("got a difference: %t, want none, with the new address and both times:\n%s", differ, text)
+	}
+}
+
+func TestSnapshotInspect_ShowsClusterSettings(t *testing.T) {
+	info := describe(sampleSettings().view(t))
+	for format, wanted := range map[output.Format][]string{
+		output.Table: {"feature level 7", "cluster settings member-ttl=5s, timing=lan"},
+		output.JSON:  {`"member-ttl": "5s"`, `"timing": "lan"`},
+	} {
+		var out strings.Builder
+		printer := output.Printer{Format: format, Out: &out}
+		if err := printer.Print(info, func(r *output.Rows) { snapshotTable(r, info) }); err != nil {
+			t.Fatal(err)
+		}
+		got := strings.Join(strings.Fields(out.String()), " ")
+		for _, want := range wanted {
+			if !strings.Contains(got, want) {
+				t.Errorf("-o %s lacks %q: %s", format, want, got)
+			}
+		}
 	}
 }

@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -60,6 +61,8 @@ func describe(v *snapshot.View) *apiv1.SnapshotInfo {
 		Kept:         uint32(v.KeptCount()),
 		Alarms:       uint64(v.AlarmCount()),
 		Revoked:      uint32(v.RevokedCount()),
+
+		ClusterSettings: snapshot.ParseServerSettings(v.Cluster.ServerSettings),
 	}
 	if v.Time != 0 {
 		info.Time = timestamppb.New(time.UnixMilli(int64(v.Time)))
@@ -130,7 +133,10 @@ func snapshotTable(r *output.Rows, s *apiv1.SnapshotInfo) {
 		members = append(members, fmt.Sprintf("%s %s", m.Name, humanize.Comma(int64(m.Settled+m.Pending))))
 	}
 	r.Row("file", s.File)
-	r.Row("cluster", fmt.Sprintf("%s, generation %d", s.Cluster, s.Generation))
+	r.Row("cluster", fmt.Sprintf("%s, generation %d, feature level %d", s.Cluster, s.Generation, s.FeatureLevel))
+	if len(s.ClusterSettings) > 0 {
+		r.Row("cluster settings", clusterSettingsText(s.ClusterSettings))
+	}
 	r.Row("index", fmt.Sprintf("%d, term %d, barrier %d", s.Index, s.Term, s.Barrier))
 	r.Row("digest", s.Digest)
 	r.Row("size", fmt.Sprintf("%s, format %d, sha256 %s", humanize.IBytes(s.Size), s.Format, s.Sha256))
@@ -159,6 +165,14 @@ func snapshotTable(r *output.Rows, s *apiv1.SnapshotInfo) {
 			settingsRow(r, k)
 		}
 	}
+}
+
+func clusterSettingsText(settings map[string]string) string {
+	var pairs []string
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
+		pairs = append(pairs, name+"="+settings[name])
+	}
+	return strings.Join(pairs, ", ")
 }
 
 // phaseCounts returns the number of placements in each phase, as text.

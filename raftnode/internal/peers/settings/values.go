@@ -4,20 +4,15 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/berth/berth/snapshot"
 )
 
 // Values holds settings by the name of their flag. Neither a name nor a value contains a space.
 type Values map[string]string
 
 // Parse is the inverse of [Values.String]. It keeps the names that only a newer version knows.
-func Parse(text string) Values {
-	values := Values{}
-	for pair := range strings.FieldsSeq(text) {
-		name, value, _ := strings.Cut(pair, "=")
-		values[name] = value
-	}
-	return values
-}
+func Parse(text string) Values { return snapshot.ParseServerSettings(text) }
 
 // String returns the stored form, as in "member-ttl=1m0s timing=wan". Equal values have the same text.
 func (v Values) String() string {
