@@ -83,6 +83,8 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")
 		http.Error(w, "the console is read-only", http.StatusMethodNotAllowed)
+	case r.URL.Path[n:] == "" || r.URL.Path[n:] == "/":
+		http.Redirect(w, r, p.Path(), http.StatusFound)
 	case !isConsolePath(r.URL.Path[n:]):
 		http.Error(w, "berth console serves only what the console needs", http.StatusNotFound)
 	default:

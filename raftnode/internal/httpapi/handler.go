@@ -146,6 +146,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/openapi.json":
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = io.WriteString(w, gateway.OpenAPI)
+	case path == "/" && wantsPage(r):
+		serveEntrance(w)
 	case path == "/":
 		h.serveIndex(w)
 	default:
