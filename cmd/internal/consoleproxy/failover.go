@@ -42,7 +42,10 @@ func newFailover(servers []string, keys *mtls.Keys) *failover {
 		if err != nil {
 			return nil, err
 		}
-		return keys.Client(ctx, c, address, "http/1.1")
+		if c, err = keys.Client(ctx, c, address, "http/1.1"); err != nil {
+			return nil, handshakeError{err}
+		}
+		return c, nil
 	}
 	f := &failover{servers: servers, scheme: "https", transport: &http.Transport{
 		DialContext: dial, DialTLSContext: dial, ResponseHeaderTimeout: headerTimeout, MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute,
@@ -94,6 +97,19 @@ func (f *failover) send(r *http.Request) (*http.Response, error) {
 	return nil, errors.Join(errs...)
 }
 
+// handshakeError is a failure of the TLS handshake.
+type handshakeError struct{ error }
+
+func (e handshakeError) Unwrap() error { return e.error }
+
+// isTLSFailure reports whether one side has rejected the other. A server rejects the client's
+// certificate only after the handshake, with an alert.
+func isTLSFailure(err error) bool {
+	_, inHandshake := errors.AsType[handshakeError](err)
+	op, isOp := errors.AsType[*net.OpError](err)
+	return inHandshake || isOp && op.Op == "remote error"
+}
+
 // describeFailure returns what a server has done, in words that can follow its address.
 func describeFailure(err error) string {
 	_, isLookup := errors.AsType[*net.DNSError](err)
@@ -110,9 +126,10 @@ func describeFailure(err error) string {
 		return "has closed the connection"
 	case isSystem:
 		return "cannot be reached from this machine"
+	case isTLSFailure(err): // mostly a certificate is wrong, and only the error's text says how
+		return "cannot be used: " + err.Error()
 	}
-	// Mostly a certificate is wrong, and only the error's text says how.
-	return "cannot be used: " + err.Error()
+	return "has sent no HTTP response"
 }
 
 // errorBytesMax is more than any error of the API has.

@@ -55,12 +55,19 @@ func TestProxy(t *testing.T) {
 func TestProxy_SaysWhyEachServerFailed(t *testing.T) {
 	broken := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer broken.Close()
+	garbled := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if c, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			_, _ = io.WriteString(c, "another protocol\r\n")
+			_ = c.Close()
+		}
+	}))
+	defer garbled.Close()
 	stopped := httptest.NewServer(nil)
 	stopped.Close()
-	servers := []string{broken.Listener.Addr().String(), stopped.Listener.Addr().String()}
+	servers := []string{broken.Listener.Addr().String(), stopped.Listener.Addr().String(), garbled.Listener.Addr().String()}
 	p, w := New(Config{Servers: servers}), httptest.NewRecorder()
 	p.ServeHTTP(w, httptest.NewRequest("GET", "http://127.0.0.1:9"+p.Path(), nil))
-	want := fmt.Sprintf(`: %s has closed the connection; %s refuses the connection"`, servers[0], servers[1])
+	want := fmt.Sprintf(`: %s has closed the connection; %s refuses the connection; %s has sent no HTTP response"`, servers[0], servers[1], servers[2])
 	if got := w.Body.String(); w.Code != http.StatusBadGateway || !strings.Contains(got, want) {
 		t.Errorf("got %d %s, want 502 with %s", w.Code, got, want)
 	}
