@@ -51,7 +51,6 @@ test("killed and stalled servers", async (t) => {
     const late = await box.open(`http://${follower.http}/console/`); // it never gets a status
     await late.sees(".live tr", `${follower.name} (this one)followerreachable`);
     for (const down of [leader, third]) await late.sees(".live tr", new RegExp(`^${down.name}.*unreachable`));
-    assert.equal(await late.page.locator(".live").getByRole("link", { name: third.name }).getAttribute("href"), `http://${third.http}/console/`);
     await late.check();
     await atFollower.sees(".verdict", "No quorum");
     await atFollower.sees("#banner", /Stale.*NO_QUORUM: /);

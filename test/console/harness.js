@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import { createServer, request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -99,15 +100,34 @@ export class Sandbox {
   }
 
   /**
-   * Starts servers with a lease of a minute, which members keep even on a busy machine.
+   * Starts servers. Members keep the default lease of a minute even on a busy machine.
    * @param {number} n
    */
-  async servers(n) {
+  async servers(n, lease = "60s") {
     const servers = await this.dev("--servers", String(n), "--hosts", "0"); // it finds free ports, but takes no lease
     await this.berth("dev", "stop", "--data-dir", "dev");
-    for (const server of servers) server.pid = Number(this.start(...server.args.slice(1), "--member-ttl", "60s").pid);
+    for (const server of servers) server.pid = Number(this.start(...server.args.slice(1), "--member-ttl", lease).pid);
     await until(() => this.berth("count", "--server", servers[0].grpc));
     return servers;
+  }
+
+  /**
+   * Starts a reverse proxy that serves a server's HTTP port below a path, and returns that URL.
+   * @param {Server} server
+   * @param {string} prefix
+   */
+  async reverseProxy(server, prefix) {
+    const proxy = createServer(({ url = "", method, headers }, response) => {
+      if (!url.startsWith(prefix)) return void response.writeHead(404).end("outside the proxy's prefix");
+      const forwarded = request(`http://${server.http}${url.slice(prefix.length)}`, { method, headers }, (upstream) => {
+        upstream.pipe(response.writeHead(upstream.statusCode ?? 502, upstream.headers));
+      });
+      forwarded.on("error", () => response.destroy()).end();
+      response.on("close", () => forwarded.destroy());
+    });
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    this.#cleanups.push(() => proxy.close().closeAllConnections());
+    return `http://127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (proxy.address()).port}${prefix}`;
   }
 
   /**

@@ -8,7 +8,7 @@
 // API. make lint checks the JSDoc types, and make test-console runs the pages in headless Chromium.
 //
 // Plots of calls cover only this server, for up to five minutes since the page was opened. If
-// requests fail, the console dims its last data and links to the other servers. Without a leader,
+// requests fail, the console dims its last data and links to the servers that respond. Without a leader,
 // it reads members, kinds, counts, alarms and identities at the level STALE.
 package console
 

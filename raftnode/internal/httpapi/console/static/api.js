@@ -41,8 +41,8 @@ export function asApiError(error) {
   return new ApiError(String(error));
 }
 
-// The gRPC codes CANCELLED, DEADLINE_EXCEEDED and UNAVAILABLE.
-const transportCodes = new Set([1, 4, 14]);
+// A message with one of these reasons may give the diagnosis, a colon, and then the error of a connection.
+const endsInCause = /^(NO_LEADER|NO_QUORUM|OUTCOME_UNKNOWN|INDEX_COMPACTED)$/;
 
 /**
  * Converts a google.rpc.Status. It leaves out the text of transport errors, such as "context
@@ -51,10 +51,10 @@ const transportCodes = new Set([1, 4, 14]);
  */
 export function statusError(status) {
   const info = status.details?.find((d) => d.reason);
-  if (!info && transportCodes.has(status.code ?? 0)) return new ApiError(`${server()} did not complete the request`);
-  // These messages give the diagnosis, a colon, and then the error of the last attempt.
-  const endsInCause = info?.reason === "NO_LEADER" || info?.reason === "NO_QUORUM";
-  return new ApiError(endsInCause ? status.message.split(": ")[0] : status.message, info?.reason, info?.metadata);
+  // Each error of berth itself has a reason, and those of berth console have no code.
+  if (!info && status.code !== undefined) return new ApiError(`${server()} did not complete the request`);
+  const message = endsInCause.test(info?.reason ?? "") ? status.message.split(": ")[0] : status.message;
+  return new ApiError(message, info?.reason, info?.metadata);
 }
 
 /**

@@ -1,5 +1,7 @@
 // Builds and updates elements. A string always becomes a text node, and is never parsed as HTML.
 
+import { keepFocus, keyOf } from "./focus.js";
+
 /** @typedef {Node | string | number | false | null | undefined} Leaf */
 /** @typedef {Leaf | (Leaf | Leaf[])[]} Content */
 /** @typedef {Record<string, string | number | boolean | undefined>} Attributes */
@@ -55,55 +57,12 @@ export function svg(tag, attributes, ...content) {
 
 /**
  * Makes the children of parent equal to content. It keeps the nodes that it can, so that a refresh
- * preserves selected text and scroll positions. The focus follows its link if that moves. It does
- * not copy event listeners.
+ * preserves the focus, selected text and scroll positions. It does not copy event listeners.
  * @param {Element} parent
  * @param {...Content} content
  */
 export function patch(parent, ...content) {
-  const focused = document.activeElement;
-  const mark = parent.contains(focused) ? markOf(focused) : undefined;
-  patchChildren(parent, nodes(content));
-  if (mark) findMarked(parent, mark)?.focus({ preventScroll: true });
-}
-
-/**
- * Returns what an element that takes the focus stands for, or null for other elements. A link whose
- * address changes while its meaning stays needs the attribute data-key.
- * @param {Element} element
- */
-function keyOf(element) {
-  const label = element.hasAttribute("tabindex") ? element.getAttribute("aria-label") : null;
-  return element.getAttribute("data-key") ?? element.getAttribute("href") ?? label;
-}
-
-/**
- * Identifies a link or a table across redraws. Several rows may have the same link, such as that of
- * an owner, so row is the key of the first link in its row.
- * @typedef {{key: string, row: string | null}} Mark
- */
-
-/**
- * @param {Element | null} element
- * @returns {Mark | undefined}
- */
-export function markOf(element) {
-  const key = element && keyOf(element);
-  if (!key) return undefined;
-  const first = element.closest("tr, li")?.querySelector("a");
-  return { key, row: first ? keyOf(first) : null };
-}
-
-/**
- * Returns the element that fits a mark best. It prefers the one that has the focus.
- * @param {Element} parent
- * @param {Mark} mark
- */
-export function findMarked(parent, { key, row }) {
-  const focusable = /** @type {NodeListOf<HTMLElement>} */ (parent.querySelectorAll("a, [tabindex]"));
-  const sameKey = [...focusable].filter((e) => keyOf(e) === key);
-  const sameRow = sameKey.filter((e) => markOf(e)?.row === row);
-  return sameRow.find((e) => e === document.activeElement) ?? sameRow.at(0) ?? sameKey.at(0);
+  keepFocus(parent, () => patchChildren(parent, nodes(content)));
 }
 
 /**

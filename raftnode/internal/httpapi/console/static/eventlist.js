@@ -3,6 +3,7 @@
 import { h, patch } from "./dom.js";
 import { notify } from "./feed.js";
 import { labelTexts } from "./fleet.js";
+import { keepFocus } from "./focus.js";
 import { count, plural, timestamp, words } from "./format.js";
 import { LiveIncarnations, memberTypes, shownType } from "./memberevents.js";
 import { Tail } from "./tail.js";
@@ -35,7 +36,9 @@ function eventBadge(e) {
 function subject(e) {
   if (e.key) return identityLink(e);
   if (e.lock) return lockLink(e.lock);
-  return e.session ? `session ${e.session}` : userText(e.kind ?? e.server);
+  if (e.session) return `session ${e.session}`;
+  const name = e.kind ?? e.server;
+  return name && userText(name);
 }
 
 /**
@@ -56,7 +59,8 @@ export function eventDetails(e) {
     e.caller && `by ${e.caller}`,
     e.liveIncarnation && [badge("live"), ` as incarnation ${e.liveIncarnation}`],
   ].filter(Boolean);
-  return [muted(details.map((d, i) => [i > 0 && " · ", h("bdi", {}, d)])), e.failure && h("small", { class: "failure" }, h("bdi", {}, e.failure))];
+  const text = details.length > 0 && muted(details.map((d, i) => [i > 0 && " · ", h("bdi", {}, d)]));
+  return [text, e.failure && h("small", { class: "failure" }, h("bdi", {}, e.failure))];
 }
 
 /** @param {Entry} entry */
@@ -127,7 +131,7 @@ export function eventList({ title, filter, rowsMax }, signal) {
 
   function render() {
     const due = !tail.behind || Date.now() - drawnAt > drawBehindMs;
-    if (due && !paused) drawWaiting();
+    if (due && !paused) keepFocus(element, drawWaiting);
     list.hidden = rows.childElementCount === 0;
     patch(heading, headingText());
     if (tail.rejection) patch(message, h("p", { class: "problem", role: "alert" }, `The server rejected the filter: ${tail.rejection}`));

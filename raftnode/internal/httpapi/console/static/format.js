@@ -30,6 +30,9 @@ export function times(multiple) {
  */
 export const plural = (n, noun) => `${count(n)} ${noun}${Number(n) === 1 ? "" : "s"}`;
 
+/** @param {number | undefined} n */
+export const identities = (n) => `${count(n)} ${n === 1 ? "identity" : "identities"}`;
+
 /**
  * Parses a duration of the API, such as "1.5s".
  * @param {string | undefined} text

@@ -34,9 +34,12 @@ import { consoleLink, href } from "./widgets.js";
  */
 
 /**
- * An open page. render runs after each change of a source.
- * A page that has a search is not live, because the results are not refreshed.
- * @typedef {{sources: Source[], render: () => void, search?: {started: string, busy: boolean}}} Page
+ * An open page.
+ * @typedef {object} Page
+ * @property {Source[]} sources
+ * @property {() => void} render runs after each change of a source
+ * @property {{started: string, busy: boolean}} [search] a page that has one is not live, because the results are not refreshed
+ * @property {boolean} [explainsOutage] whether the page itself says why the cluster has no status
  */
 
 /**
@@ -150,7 +153,8 @@ function freshness(own) {
     const since = Math.min(...times);
     return { tone: "bad", label: `Stale for ${duration((Date.now() - since) / 1000)}`, headline: `Stale: this is the state at ${clock(since)}.`, dimmed: true };
   }
-  if (own.some(isStale)) return { tone: "bad", label: "No data", headline: "Cannot load this page." };
+  if (current?.explainsOutage) return { tone: "bad", label: "No status" };
+  if (own.some((s) => s !== status && isStale(s))) return { tone: "bad", label: "No data", headline: "Cannot load this page." };
   return { tone: "bad", label: "No status", headline: "Cannot read the cluster's status." };
 }
 
@@ -169,7 +173,9 @@ function renderFreshness() {
  * @param {Source["error"] | undefined} error
  */
 function banner(headline, error) {
-  const others = (ownView.value ?? status.value?.servers ?? []).filter((s) => !proxied && s.name !== serverName);
+  // The last status is from before the failure, so it counts only if this server cannot tell who responds.
+  const known = error && lacksLeader(error) ? ownView.value : (ownView.value ?? status.value?.servers);
+  const others = (known ?? []).filter((s) => !proxied && s.reachable && s.name !== serverName);
   const serverFailed = !error?.reason || lacksLeader(error);
   return h(
     "p",

@@ -15,12 +15,18 @@ import { badge, muted } from "./widgets.js";
 const drains = new Map();
 const drainsMax = 10_000;
 
+/**
+ * Reports whether the cluster takes a member's placements away.
+ * @param {Member | undefined} m
+ */
+export const isDraining = (m) => m?.state === "DRAINING" || m?.state === "BLOCKED";
+
 /** @param {Member[]} members */
 export function observeDrains(members) {
   if (drains.size > drainsMax) drains.clear();
   for (const m of members) {
     const start = drains.get(m.incarnation);
-    if (m.state !== "DRAINING" && m.state !== "BLOCKED") drains.delete(m.incarnation);
+    if (!isDraining(m)) drains.delete(m.incarnation);
     else if (!start || start.owned < owned(m)) drains.set(m.incarnation, { time: Date.now(), owned: owned(m) });
   }
 }

@@ -147,5 +147,8 @@ export function shareChart({ label, name, figures, whyNoShare, allRows }, loads)
   const extremes = fullestFirst(loads).filter((_, i, all) => i < extremesShown || i >= all.length - extremesShown);
   const link = h("a", { href: allRows }, "List all.");
   if (extremes.length === 0) return [rowsOf(loads.slice(0, rowsMax)), note(`These are the first ${rowsMax}. `, link)];
-  return [shareColumns(loads), rowsOf(extremes), note("These are the fullest and the emptiest. ", link)];
+  // The columns have no place for a load without a share, such as that of a draining member.
+  const shareless = loads.filter((l) => l.multiple === undefined).sort((a, b) => b.count - a.count).slice(0, extremesShown);
+  const which = shareless.length > 0 ? "the fullest, the emptiest, and the largest without a share" : "the fullest and the emptiest";
+  return [shareColumns(loads), rowsOf([...extremes, ...shareless]), note(`These are ${which}. `, link)];
 }

@@ -1,12 +1,12 @@
 // Retains where the user was in each entry of the browser's history, for Back and Forward. The
 // browser cannot restore that by itself, because a page is empty until its data has arrived.
 
-import { findMarked, markOf } from "./dom.js";
+import { findMarked, markOf } from "./focus.js";
 
 /**
  * @typedef {object} Visit
  * @property {number} [scrollY] set from when the user leaves until the place is restored
- * @property {import("./dom.js").Mark} [focus]
+ * @property {import("./focus.js").Mark} [focus]
  * @property {number} [searchPages] how many pages of a search were loaded
  */
 

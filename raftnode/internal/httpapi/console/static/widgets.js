@@ -48,18 +48,18 @@ export const kindLink = (kind) => h("a", { href: href("kind", { name: kind }) },
 export const lockLink = (lock) => h("a", { href: href("locks", { name: lock }) }, userText(lock));
 
 /**
- * Links to the console of a server, if it has registered a usable address.
+ * Links to the console of a server, if it responds and has registered a usable address.
  * @param {import("./types.js").Server} server
  */
-export function consoleLink({ name, httpAddress }) {
+export function consoleLink({ name, httpAddress, reachable }) {
   const url = `${location.protocol}//${httpAddress}/console/${location.hash}`;
-  return httpAddress && !proxied && URL.canParse(url) ? h("a", { href: url, title: `The console of ${name}` }, userText(name)) : userText(name);
+  return reachable && httpAddress && !proxied && URL.canParse(url) ? h("a", { href: url, title: `The console of ${name}` }, userText(name)) : userText(name);
 }
 
 const tones = Object.entries({
   good: /^(live|healthy|uncordoned|settled|reachable|holds|joined|granted|opened)$/,
   warn: /^(draining|cordoned|pending|stopping|superseded|tombstone|unsettled|waits|queued|ending|holding|paused|automatic)$/,
-  bad: /^(blocked|expired|failed|unreachable|lost|broken|throttled|unhealthy|failing|overdue)$/,
+  bad: /^(blocked|expired|gone|failed|unreachable|lost|broken|throttled|unhealthy|failing|overdue)$/,
   info: /^(leader|placed|moved|moving|changed)$/,
 });
 

@@ -75,12 +75,17 @@ export function openIdentity({ root, params, signal, visit }) {
     }
   }, signal);
 
+  // The card stays once it has shown an owner, because the user may be watching that identity.
+  let hadOwner = false;
+
   function render() {
     const data = feed.value;
     const found = data && "lookup" in data ? data : undefined;
     if (found) search?.follow(found.lookup.placement);
+    hadOwner ||= found !== undefined && found.lookup.placement.phase !== "ABSENT";
     const isIdentity = !search || search.namesKind || (found && hasTrace(found));
-    patch(details, isIdentity && (data ? draw(data) : loading(feed)));
+    const matchesComeFirst = search?.expectsRows && !hadOwner;
+    patch(details, isIdentity && !matchesComeFirst && (data ? draw(data) : loading(feed)));
   }
   return { sources: [feed], search, render };
 }
@@ -192,7 +197,7 @@ function historyCard({ events = [], afterIndex, more, read }) {
   /** @type {Column<ClusterEvent>[]} */
   const columns = [
     ["Time", (e) => timestamp(e.time), "time"],
-    ["Event", (e) => badge(e.type)],
+    ["Event", (e) => badge(e.type), "type"],
     ["Member", (e) => memberLink(e.member), "nowrap"],
     ["Details", eventDetails, "grow"],
     ["Log index", (e) => count(e.index), "number"],

@@ -3,7 +3,7 @@
 import { h, patch } from "../dom.js";
 import { countPlacements, getRebalancer, labelTexts, labelValue, listKinds, listMembers, membersByName, owned } from "../fleet.js";
 import { byName, count, duration, plural, seconds, sentence, times } from "../format.js";
-import { whyNoShare } from "../memberparts.js";
+import { isDraining, whyNoShare } from "../memberparts.js";
 import { ShareHistory, drawHistory } from "../rollout.js";
 import { judge, shareChart } from "../shares.js";
 import { FallbackFeed } from "../stale.js";
@@ -19,6 +19,7 @@ import { failuresCard } from "./kinds.js";
 /** @typedef {Awaited<ReturnType<typeof load>>} Data */
 
 const labelsMax = 12;
+const drainsNamed = 3;
 
 // The history outlasts a change of the grouping, which opens the page again.
 let recorded = { kind: "", history: new ShareHistory() };
@@ -95,6 +96,7 @@ function draw({ kind, counts, loads, byLabel, rebalancer }, history, status, par
   return [
     h("div", { class: "title" }, h("h2", {}, userText(kind.name)), muted(totals.join(" · ")), groupLinks(loads, params)),
     warning && h("p", { class: "problem" }, sentence(warning)),
+    drainVerdict(loads),
     byRequests && rebalancer && verdict(requestLoads(balance), "requests", "The rebalancer has not measured any requests yet."),
     !byRequests && verdict(loads, "placements", "No member that can get placements has any."),
     byRequests && balance && requestsCard(kind, balance, allRows),
@@ -126,6 +128,20 @@ function verdict(loads, what, whyNone) {
     ...(emptiest === fullest ? [] : [", and ", memberLink(emptiest.name), ` has ${times(emptiest.multiple)}`]),
     ".",
   ]);
+}
+
+/**
+ * Names the members that are draining. They have no share, so the other verdict ignores them.
+ * @param {MemberLoad[]} loads
+ */
+function drainVerdict(loads) {
+  const draining = loads.filter((l) => isDraining(l.member)).sort((a, b) => b.count - a.count);
+  if (draining.length === 0) return null;
+  const named = draining.slice(0, drainsNamed).flatMap((l) => [memberLink(l.name), l.count > 0 ? ` still owns ${count(l.count)}. ` : " has nothing left. "]);
+  const others = draining.slice(drainsNamed);
+  const theirs = others.reduce((sum, l) => sum + l.count, 0);
+  const rest = others.length > 0 && `The rest, ${plural(others.length, "member")}, still ${others.length === 1 ? "owns" : "own"} ${count(theirs)}.`;
+  return verdictLine(draining[0].count > 0 ? "warn" : "info", "Draining", [...named, rest]);
 }
 
 /**

@@ -53,7 +53,8 @@ async function load(level, signal) {
     const balance = rebalancer?.kinds?.find((b) => b.name === kind.name);
     const ofRequests = kind.rebalanceBy === "requests" ? judge(requestLoads(balance)) : undefined;
     const placements = own.reduce((sum, l) => sum + l.count, 0);
-    return { ...kind, placements, balance, byRequests: ofRequests !== undefined, spread: ofRequests ?? judge(own) };
+    const shareless = own.filter((l) => l.name && l.multiple === undefined).reduce((sum, l) => sum + l.count, 0);
+    return { ...kind, placements, shareless, balance, byRequests: ofRequests !== undefined, spread: ofRequests ?? judge(own) };
   });
   return { kinds: rows, more, byMember, rebalancer, read };
 }
@@ -77,7 +78,7 @@ function draw({ kinds, more, byMember, rebalancer }, status, text) {
   /** @type {Column<(typeof kinds)[number]>[]} */
   const columns = [
     ["Kind", (k) => [kindLink(k.name), isFailing(k) && [" ", badge("failing")]], "subject"],
-    ["Placements", (k) => count(k.placements), "number"],
+    ["Placements", (k) => [count(k.placements), k.shareless > 0 && h("small", {}, `${count(k.shareless)} on members without a share`)], "number"],
     ["Live members", (k) => count(k.members), "number"],
     ["Spread", (k) => (k.spread ? [h("span", { class: `badge ${k.spread.tone}` }, k.spread.word.toLowerCase()), k.byRequests && h("small", {}, "of requests")] : "–")],
     ["Fullest member", ({ spread }) => (spread ? [memberLink(spread.fullest.name), shareBar(spread.fullest, end)] : "–"), "text fullest"],

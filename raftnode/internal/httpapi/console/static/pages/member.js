@@ -1,16 +1,17 @@
 // One member: its state, its share of each kind, and its recent events.
 
+import { asApiError, getJSON, query } from "../api.js";
 import { h, patch } from "../dom.js";
 import { eventList } from "../eventlist.js";
 import { countPlacements, labelTexts, listMembers, membersByName, owned } from "../fleet.js";
-import { count, duration, plural, seconds, words } from "../format.js";
+import { count, duration, identities, plural, seconds, timestamp, words } from "../format.js";
 import { drainProgress, failingKinds, observeDrains, stateBadges, whyNoShare } from "../memberparts.js";
 import { shareChart } from "../shares.js";
 import { FallbackFeed } from "../stale.js";
 import { address, card, empty, facts, href, kindLink, loading, muted, note, userText } from "../widgets.js";
 
 /** @import {Context, Page} from "../main.js" */
-/** @import {Count, Member} from "../types.js" */
+/** @import {ClusterEvent, Count, EventList, Member} from "../types.js" */
 
 const eventsMax = 20;
 
@@ -51,16 +52,40 @@ async function load(name, level, signal) {
     countPlacements({ member: name, by: ["kind", "member"], level }, signal),
   ]);
   observeDrains(incarnations);
-  return { incarnations, counts, read };
+  const end = incarnations.length === 0 ? await loadEnd(name, level, signal) : undefined;
+  return { incarnations, counts, end, read };
+}
+
+/**
+ * Returns the event with which a member has last ended, if the server still has it.
+ * @param {string} member
+ * @param {string} level
+ * @param {AbortSignal} signal
+ */
+async function loadEnd(member, level, signal) {
+  try {
+    /** @type {EventList} */
+    const { events } = await getJSON(`v1/events${query({ member, types: "member_left,member_expired", limit: 1, level })}`, signal);
+    return events?.[0];
+  } catch (error) {
+    if (asApiError(error).reason === "INVALID_ARGUMENT") return undefined; // no member can have this name
+    throw error;
+  }
+}
+
+/** @param {ClusterEvent} end */
+function describeEnd({ type, time, placements }) {
+  if (type === "MEMBER_LEFT") return ` It left at ${timestamp(time)}.`;
+  return ` It expired at ${timestamp(time)}, and lost ${identities(placements)}.`;
 }
 
 /**
  * @param {string} name
- * @param {{incarnations: Member[], counts: Count}} data
+ * @param {{incarnations: Member[], counts: Count, end?: ClusterEvent}} data
  */
-function draw(name, { incarnations, counts }) {
+function draw(name, { incarnations, counts, end }) {
   const member = membersByName(incarnations).get(name);
-  if (!member) return card(userText(name), empty("No member has this name now. It may have left or expired."));
+  if (!member) return card(userText(name), empty("No member has this name now.", end && describeEnd(end)));
   const others = incarnations.filter((m) => m !== member);
   const link = h("a", { href: href("identity", { member: name }) }, "List its placements");
   const total = muted(plural(owned(member), "placement")); // as in the list; counts has only the reader's kinds

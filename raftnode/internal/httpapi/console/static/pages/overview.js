@@ -1,4 +1,4 @@
-// The overview: a verdict, totals, the servers, plots and the busiest callers.
+// The overview: a verdict, expired members, totals, the servers, plots and the busiest callers.
 
 import { serverName } from "../api.js";
 import { h, patch } from "../dom.js";
@@ -6,6 +6,7 @@ import { Feed, isStale } from "../feed.js";
 import { age, compact, count, duration, plural, seconds, sentence } from "../format.js";
 import { drawPlot } from "../plot.js";
 import { address, badge, card, consoleLink, href, muted, note, table, userText, verdictLine } from "../widgets.js";
+import { expiredCard, loadExpiries } from "./expired.js";
 import { loadLockWait, notesCard } from "./notes.js";
 
 /** @import {Context, Page} from "../main.js" */
@@ -23,8 +24,12 @@ export function openOverview({ root, signal, status, ownView, metrics }) {
   const own = root.appendChild(h("div", { class: "live" })); // not dimmed while the status is stale
   const body = root.appendChild(h("div", { class: "data" }));
   const lockWait = new Feed(() => loadLockWait(status.value, signal), signal);
+  const expiries = new Feed(() => loadExpiries(signal), signal);
   return {
     sources: [status, metrics],
+    get explainsOutage() {
+      return outage(status) !== undefined;
+    },
     render() {
       const points = metrics.value ?? [];
       const [tone, word, detail] = verdict(status, !isStale(metrics) && (points.at(-1)?.values.shed ?? 0) > 0);
@@ -33,9 +38,21 @@ export function openOverview({ root, signal, status, ownView, metrics }) {
       const fallback = status.error && !isStale(ownView) && ownView.value;
       patch(own, fallback && card(["Servers ", muted(`as ${serverName} sees them`)], serverTable(fallback, `From ${serverName}`)));
       const drawn = h("div", { class: "plots" }, plots().map((plot) => drawPlot(plot, points)));
-      patch(body, s && warnings(s), s && notesCard(s, lockWait.value), s && totals(s), s && !fallback && servers(s), drawn, s && !fallback && callers(s));
+      const findings = s && [warnings(s), expiredCard(expiries), notesCard(s, lockWait.value)];
+      patch(body, findings, s && totals(s), s && !fallback && servers(s), drawn, s && !fallback && callers(s));
     },
   };
+}
+
+/**
+ * Says what the cluster lacks, if that is why it has no status.
+ * @param {Context["status"]} status
+ * @returns {[word: string, detail: string] | undefined}
+ */
+function outage({ error }) {
+  if (error?.reason === "NO_QUORUM") return ["No quorum", `${serverName} cannot reach a majority of the servers.`];
+  if (error?.reason === "NO_LEADER") return ["No leader", `${serverName} has no contact with a leader.`];
+  return undefined;
 }
 
 /**
@@ -46,12 +63,8 @@ export function openOverview({ root, signal, status, ownView, metrics }) {
  */
 function verdict(status, shedding) {
   const s = status.value;
-  switch (status.error?.reason) {
-    case "NO_QUORUM":
-      return ["bad", "No quorum", `${serverName} cannot reach a majority of the servers.`];
-    case "NO_LEADER":
-      return ["bad", "No leader", `${serverName} has no contact with a leader.`];
-  }
+  const lacking = outage(status);
+  if (lacking) return ["bad", ...lacking];
   if (isStale(status)) return ["plain", "Unknown", "The console cannot read the cluster's status."];
   if (!s) return ["plain", "Loading", ""];
   const problems = [...(s.problems ?? [])];
@@ -120,7 +133,7 @@ function serverTable(list, from) {
     ["Log index", (x) => (x.reachable ? count(x.index) : "–"), "number"],
     ["Behind", (x) => (x.reachable ? count(x.behind) : "–"), "number"],
     ["gRPC address", (x) => address(x.grpcAddress), "nowrap address"],
-    ["Version", (x) => userText(x.version), "nowrap"],
+    ["Version", (x) => userText(x.version), "nowrap version"],
   ];
   return table("Servers", columns, list);
 }

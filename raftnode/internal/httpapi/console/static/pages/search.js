@@ -1,20 +1,17 @@
 // Searches the placements. A search runs once and is not refreshed, because it scans the index.
 
-import { asApiError, getJSON, query } from "../api.js";
+import { asApiError } from "../api.js";
 import { h, patch } from "../dom.js";
 import { notify } from "../feed.js";
-import { countPlacements, listKinds, readPages } from "../fleet.js";
-import { byName, clock, count, plural, sentence, words } from "../format.js";
-import { currentOrStale, describeFallback } from "../stale.js";
+import { showsFocus } from "../focus.js";
+import { byName, count, plural, sentence, words } from "../format.js";
+import { describeFallback } from "../stale.js";
 import { badge, empty, href, identityLink, memberLink, note, table, userText } from "../widgets.js";
+import { Matches, firstPart, interpret, rowsMax } from "./matches.js";
 
 /** @import {Placement} from "../types.js" */
-/** @import {Fallback} from "../stale.js" */
 
-const pageSize = 50;
-const rowsMax = 1000;
-// One call scans at most 100,000 placements. After this many calls, the search waits for the user.
-const callsMax = 25;
+const narrowing = `The console shows at most ${count(rowsMax)} matches. To narrow the search, type more of the key, or choose an owner or a state. berth list shows all.`;
 
 /** @type {import("../widgets.js").Column<Placement>[]} */
 const columns = [
@@ -23,21 +20,6 @@ const columns = [
   ["Owner", (p) => memberLink(p.member), "nowrap"],
   ["Epoch", (p) => p.epoch, "number"],
 ];
-
-/**
- * Decides what text means: a kind with the start of a key, a kind, or the start of a key of any
- * kind. A key may contain slashes, so only the name of an existing kind counts as a kind.
- * @param {string} text
- * @param {{name: string}[]} kinds
- * @returns {{kind?: string, prefix?: string}}
- */
-function interpret(text, kinds) {
-  const first = firstPart(text);
-  return kinds.some((k) => k.name === first) ? { kind: first, prefix: text.slice(first.length + 1) } : { prefix: text };
-}
-
-/** @param {string} text */
-const firstPart = (text) => text.split("/")[0];
 
 /**
  * Returns text without spaces around it, and with its kind in the right letter case.
@@ -74,25 +56,6 @@ function alternatives(text, params, kinds) {
 /** @type {(a: Placement, b: Placement) => number} */
 const byIdentity = (a, b) => byName(a.kind, b.kind) || byName(a.key, b.key);
 
-/** @typedef {{n: number, atLeast?: boolean}} Total */
-
-/**
- * Counts all matches. Kept identities have no call for that, but their list needs no scan.
- * @param {Parameters<typeof countPlacements>[0]} filter
- * @param {boolean} kept
- * @param {AbortSignal} signal
- * @returns {Promise<Total>}
- */
-async function countMatches(filter, kept, signal) {
-  if (!kept) {
-    const counts = await countPlacements(filter, signal);
-    return { n: counts.count };
-  }
-  /** @type {{pages: {kept?: object[], nextPageToken?: string}[], more: boolean}} */
-  const { pages, more } = await readPages("v1/kept", filter, signal);
-  return { n: pages.reduce((sum, p) => sum + (p.kept?.length ?? 0), 0), atLeast: more };
-}
-
 /**
  * Starts a search. After Back or Forward, it loads as many pages as that visit had.
  * @param {string} text
@@ -103,54 +66,39 @@ async function countMatches(filter, kept, signal) {
 export function startSearch(text, params, visit, signal) {
   const results = h("div");
   const button = h("button", { hidden: true }, "Search further");
-  const started = clock(Date.now());
-  /** @type {Placement[]} */
-  const found = [];
+  // It takes the button's place and its focus after the last page.
+  const end = h("p", { class: "note end", tabindex: -1, hidden: true });
+  let matches = new Matches(text, params, signal);
   /** @type {Placement | undefined} the current state of the identity that the text names */
   let followed;
-  /** @type {{name: string}[]} */
-  let kinds = [];
-  /** @type {ReturnType<typeof interpret> | undefined} */
-  let meaning;
-  /** @type {Fallback | undefined} */
-  let fallback;
-  let pageToken = "";
+  let pagesRead = 0;
   let busy = false;
   let problem = "";
-  /** @type {Promise<Total | undefined> | undefined} */
-  let counting;
-  /** @type {Total | undefined} */
-  let total;
 
-  /** @param {number} pages */
-  async function scan(pages) {
-    if (!meaning) {
-      const list = await currentOrStale((level) => listKinds(level, signal));
-      kinds = list.kinds;
-      meaning = params.has("in") ? { prefix: text } : interpret(text, kinds);
-      fallback = list.fallback;
+  /**
+   * Reads further pages. A list ends after a minute without a request, or with its server. Then a new
+   * one is read from its start, and replaces the rows.
+   * @param {number} pages
+   */
+  async function read(pages) {
+    try {
+      await matches.read(pages, show);
+    } catch (error) {
+      if (asApiError(error).reason !== "INDEX_COMPACTED") throw error;
+      const renewed = new Matches(text, params, signal);
+      await renewed.read(pagesRead + pages);
+      matches = renewed;
     }
-    // A page token is valid only at the level that issued it, so a search keeps its first level.
-    const level = fallback ? "stale" : "leader";
-    const kept = params.get("phase") === "kept"; // these have a list of their own, which includes those without an owner
-    const filter = { kind: meaning.kind, prefix: meaning.prefix, member: params.get("member") ?? "", phase: kept ? "" : (params.get("phase") ?? "") };
-    const wanted = Math.min(found.length + pages * pageSize, rowsMax);
-    for (let i = 0; i === 0 || (pageToken && i < pages * callsMax && found.length < wanted); i++) {
-      /** @type {{placements?: Placement[], kept?: {placement: Placement}[], nextPageToken?: string}} */
-      const page = await getJSON(`v1/${kept ? "kept" : "placements"}${query({ ...filter, pageSize: wanted - found.length, pageToken, level })}`, signal);
-      found.push(...(page.placements ?? page.kept?.map((k) => k.placement) ?? []));
-      pageToken = page.nextPageToken ?? "";
-      show();
-      if (!pageToken) break;
-      counting ??= countMatches({ ...filter, level }, kept, signal).catch(() => undefined); // the rows are useful without it
-      total = await counting;
-      if (total?.n === 0) pageToken = "";
-    }
+    pagesRead += pages;
+    visit.searchPages = pagesRead;
   }
+
+  const isStarting = () => busy && pagesRead === 0;
 
   /** Returns the rows. That of the followed identity agrees with its card, which is refreshed. */
   function currentRows() {
     const p = followed;
+    const { found, pageToken } = matches;
     if (!p) return found.toSorted(byIdentity);
     const others = found.filter((row) => row.kind !== p.kind || row.key !== p.key);
     const wasFound = others.length < found.length;
@@ -167,6 +115,7 @@ export function startSearch(text, params, visit, signal) {
    * @param {number} shown
    */
   function summary(shown) {
+    const { pageToken, started, total } = matches;
     if (!pageToken && !problem) return `${plural(shown, "placement")} in all, at ${started}.`;
     if (!total) return `${plural(shown, "placement")} so far, at ${started}.${busy ? "" : " The server did not count them all."}`;
     const all = `${total.atLeast ? "more than " : ""}${plural(Math.max(total.n, shown), "placement")}`;
@@ -176,11 +125,11 @@ export function startSearch(text, params, visit, signal) {
   /** @param {number} pages */
   async function load(pages) {
     busy = true;
+    problem = "";
     show();
     try {
-      await scan(pages);
+      await read(pages);
     } catch (error) {
-      pageToken = "";
       problem = `The search failed. ${sentence(asApiError(error).message)}`;
     }
     busy = false;
@@ -189,36 +138,52 @@ export function startSearch(text, params, visit, signal) {
   }
 
   function show() {
+    const { fallback, pageToken, total } = matches;
     const rows = currentRows();
     const nothing = busy ? "Searching…" : pageToken ? "No match so far. Part of the placements is still to be searched." : "No placement matches.";
+    const buttonWasShown = showsFocus(button);
     patch(
       results,
       h("h2", {}, text ? ["Placements that match ", userText(text)] : "Placements"),
       fallback && h("p", { class: "problem" }, describeFallback(fallback)),
-      (rows.length > 0 || Boolean(total?.n)) && note(summary(rows.length)),
+      (rows.length > 0 || Boolean(total?.n)) && note(summary(rows.length), (total?.n ?? 0) > rowsMax && ` ${narrowing}`),
+      followed?.phase === "ABSENT" && rows.length > 0 && matches.meaning?.kind && note(identityLink(followed), " itself has no owner."),
       rows.length > 0 ? table("Placements", columns, rows) : !problem && empty(nothing),
       problem && h("p", { class: "problem", role: "alert" }, problem),
-      meaning && alternatives(text, params, kinds),
+      matches.meaning && alternatives(text, params, matches.kinds),
     );
-    button.hidden = !pageToken || found.length >= rowsMax;
+    if (!isStarting()) showButtonOrEnd();
+    if (buttonWasShown) document.activeElement?.scrollIntoView({ block: "nearest" }); // new rows push it down
   }
 
-  button.addEventListener("click", () => {
-    if (busy) return;
-    visit.searchPages = (visit.searchPages ?? 1) + 1;
-    void load(1);
-  });
+  function showButtonOrEnd() {
+    const canContinue = matches.pageToken !== "" && matches.found.length < rowsMax;
+    if (!canContinue && !button.hidden) {
+      patch(end, matches.pageToken ? narrowing : "There are no more matches.");
+      end.hidden = false;
+      if (document.activeElement === button) end.focus({ preventScroll: true });
+    }
+    button.hidden = !canContinue;
+  }
+
+  button.addEventListener("click", () => busy || void load(1));
   void load(visit.searchPages ?? 1);
 
   return {
-    element: h("section", { class: "card" }, results, button),
-    started,
+    element: h("section", { class: "card search" }, results, button, end),
+    get started() {
+      return matches.started;
+    },
     get busy() {
       return busy;
     },
     /** Whether the text begins with an existing kind. */
     get namesKind() {
-      return meaning?.kind !== undefined;
+      return matches.meaning?.kind !== undefined;
+    },
+    /** Whether the search has shown rows, or may show its first ones at any moment. */
+    get expectsRows() {
+      return currentRows().length > 0 || isStarting();
     },
     /** @param {Placement} placement */
     follow(placement) {
