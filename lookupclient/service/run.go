@@ -63,6 +63,10 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 		return err
 	}
 	defer ports.close()
+	address := cmp.Or(s.Member.Address, ports.peer.listener.Addr().String())
+	if err := s.checkPeerTLS(config, trust, address); err != nil {
+		return fmt.Errorf("%w: %w", lookupclient.ErrInvalid, err)
+	}
 	health := &health{running: running}
 	if ports.admin != nil {
 		ports.serve(ports.admin, adminHandler(health, s.Metrics)) // a probe must not wait for the join
@@ -70,18 +74,14 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 
 	memberConfig := s.Member
 	memberConfig.HandOver = s.handOver()
-	memberConfig.Address = cmp.Or(memberConfig.Address, ports.peer.listener.Addr().String())
-	memberConfig.Name = cmp.Or(memberConfig.Name, defaultName(memberConfig.Address))
+	memberConfig.Address = address
+	memberConfig.Name = cmp.Or(memberConfig.Name, defaultName(address))
 	s.post = s.openPost(client, &memberConfig)
 	if err := s.join(running, s.newRouter(client, trust), memberConfig); err != nil {
 		return err
 	}
 	router := s.Router()
 	defer router.Member.Close()
-	if usesTLS(config) && router.Scheme == "http" {
-		config.Logger.Warn("the cluster has TLS, but this process reaches the others without it, " +
-			"and cannot work with any that have PeerListen; set PeerListen on all")
-	}
 
 	health.member.Store(router.Member) // the ports already queue connections
 	monitor := s.newMonitor(router.Member, trust)

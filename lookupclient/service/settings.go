@@ -151,6 +151,27 @@ func (s *Service) openTrust(client lookupclient.Config) (*peertls.Trust, error) 
 	return trust, nil
 }
 
+// checkPeerTLS returns an error if the cluster has TLS, but users' requests would cross the network without it.
+// address is where the other processes reach this one.
+//
+// The service cannot turn TLS on by itself: processes that are already running would not understand it, and
+// neither would a proxy between the processes.
+func (s *Service) checkPeerTLS(client lookupclient.Config, trust *peertls.Trust, address string) error {
+	hasPeerTLS := trust != nil || s.servesHTTPS()
+	if !usesTLS(client) || hasPeerTLS || isLoopback(address) || s.AllowPlainPeers {
+		return nil
+	}
+	return fmt.Errorf("the cluster has TLS, but the other processes would forward requests to %s over plain HTTP: "+
+		"set PeerListen, and restart all processes together; or set AllowPlainPeers, if a service mesh or the like "+
+		"encrypts that traffic, or to run beside processes that lack PeerListen", address)
+}
+
+// isLoopback reports whether only this machine can reach a host and port.
+func isLoopback(address string) bool {
+	host, _, _ := net.SplitHostPort(address) // a malformed address has no host
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
+
 // readRequireRoles reports whether BERTH_REQUIRE_ROLES is set. False is an error: the operator expects
 // certificates without a role to have access, and a service that ignored it would lock their holders out.
 func readRequireRoles() (bool, error) {

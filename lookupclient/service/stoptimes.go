@@ -2,7 +2,6 @@ package service
 
 import (
 	"net"
-	"net/netip"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
@@ -51,7 +50,7 @@ func (s *Service) shutdownDelay(listen net.Addr) shutdownDelay {
 		return shutdownDelay{afterLeave: s.ShutdownDelay}
 	case s.ShutdownDelay == lookupclient.Never:
 		return shutdownDelay{}
-	case isLoopback(listen): // development and tests, which have no load balancer to wait for
+	case isLoopback(listen.String()): // development and tests, which have no load balancer to wait for
 		return shutdownDelay{}
 	}
 	return shutdownDelay{afterSignal: balancerTime, afterLeave: peerTime}
@@ -60,9 +59,4 @@ func (s *Service) shutdownDelay(listen net.Addr) shutdownDelay {
 // rest returns how much longer to forward requests after the member has left, if leaving took leaveTime.
 func (d shutdownDelay) rest(leaveTime time.Duration) time.Duration {
 	return max(d.afterSignal-leaveTime, d.afterLeave)
-}
-
-func isLoopback(address net.Addr) bool {
-	parsed, err := netip.ParseAddrPort(address.String())
-	return err == nil && parsed.Addr().IsLoopback()
 }

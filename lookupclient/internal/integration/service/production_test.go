@@ -2,12 +2,12 @@ package service_test
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -298,18 +298,39 @@ func TestEnvironment(t *testing.T) {
 		t.Setenv("BERTH_TLS_CERT", "")
 		want(t, fmt.Sprint(<-run(t.Context(), t, newShop("first"))), "BERTH_TLS_CA")
 	})
-	t.Run("a process without PeerListen warns that it has no TLS", func(t *testing.T) {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		s := &service.Service{Listen: "127.0.0.1:0"}
-		log, err := os.Create(lab.Path("warnings"))
-		lab.Must(err)
-		defer log.Close()
-		s.Client.Logger = slog.New(slog.NewTextHandler(log, nil))
-		s.Host("cart", lookupclient.Kind{})
-		s.Handler = func(routes *http.ServeMux) http.Handler { cancel(); return routes }
-		lab.Must(s.Run(ctx))
-		want(t, lab.Read("warnings"), "set PeerListen")
+	t.Run("the processes forward without TLS only if that is harmless or allowed", func(t *testing.T) {
+		const remote = "shop.invalid:8080" // nothing dials it
+		for name, tt := range map[string]struct {
+			change    func(*service.Service)
+			isRefused bool
+		}{
+			"a wildcard":      {func(s *service.Service) { s.Member.Address = ":8080" }, true},
+			"a remote name":   {func(s *service.Service) { s.Member.Address = remote }, true},
+			"loopback":        {func(*service.Service) {}, false},
+			"localhost":       {func(s *service.Service) { s.Member.Address = "localhost:8080" }, false},
+			"AllowPlainPeers": {func(s *service.Service) { s.Member.Address, s.AllowPlainPeers = remote, true }, false},
+			"PeerListen":      {func(s *service.Service) { s.Member.Address, s.PeerListen = remote, "127.0.0.1:0" }, false},
+			"Trust":           {func(s *service.Service) { s.Member.Address, s.Trust = remote, trustOf(t, member) }, false},
+			"HTTPS": {func(s *service.Service) {
+				pair, err := tls.LoadX509KeyPair(server.Cert, server.Key)
+				lab.Must(err)
+				s.Member.Address = remote
+				s.Server = &http.Server{TLSConfig: &tls.Config{Certificates: []tls.Certificate{pair}}}
+			}, false},
+		} {
+			ctx, cancel := context.WithCancel(t.Context())
+			s := &service.Service{Listen: "127.0.0.1:0"}
+			s.Client.Logger = slog.New(slog.DiscardHandler)
+			s.Host("cart", lookupclient.Kind{})
+			s.Handler = func(routes *http.ServeMux) http.Handler { cancel(); return routes }
+			tt.change(s)
+			err := s.Run(ctx)
+			cancel()
+			isRefused := errors.Is(err, lookupclient.ErrInvalid) && strings.Contains(err.Error(), "PeerListen")
+			if isRefused != tt.isRefused || (err != nil && !isRefused) {
+				t.Errorf("%s: got %v; want a refusal: %v", name, err, tt.isRefused)
+			}
+		}
 	})
 	t.Run("a program with its own servers gets no files", func(t *testing.T) {
 		servicetest.Start(t, newCluster(t), "first", newShop("first"))
