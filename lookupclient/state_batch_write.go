@@ -69,7 +69,7 @@ func (b *batch[T]) add(ctx context.Context, c *batchedChange[T], isLast bool) bo
 		return true
 	}
 	after, size := deepcopy.WithSize(before)
-	b.call(c, &after)
+	b.call(c, before, &after)
 	switch {
 	case c.err != nil && b.last == nil: // it has seen only what is stored
 		c.finish(c.err)
@@ -120,8 +120,9 @@ func (b *batch[T]) latestHeader() *jobs.Header {
 	return b.cell.storedHeader()
 }
 
-// call runs a change. A panic is kept for its own caller, whose middleware may recover it.
-func (b *batch[T]) call(c *batchedChange[T], v *T) {
+// call runs a change on v, which is a copy of before. A panic is kept for its own caller, whose middleware may
+// recover it.
+func (b *batch[T]) call(c *batchedChange[T], before T, v *T) {
 	defer func() {
 		if c.panicked = recover(); c.panicked != nil { // the repeated panic lacks this stack
 			b.cell.kind.logger().Error("change panicked",
@@ -129,7 +130,12 @@ func (b *batch[T]) call(c *batchedChange[T], v *T) {
 			c.err = errChangeNoReturn
 		}
 	}()
-	b.runner.actFor(c.turn, func() { c.header, c.err = c.apply(v, b.latestHeader()) })
+	b.runner.actFor(c.turn, func() {
+		c.header, c.err = c.apply(v, b.latestHeader())
+		if c.err == nil {
+			*v = b.cell.restoreKept(before, *v)
+		}
+	})
 }
 
 // preview returns the value that a write would keep, so that each change gets the value that it would

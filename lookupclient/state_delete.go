@@ -46,7 +46,7 @@ func (s *State[T]) deleted(id placement.Identity, current T) (rest T) {
 	return rest
 }
 
-// keepersMu guards the keepers and movers of all States, because a State may be copied until Kind is called.
+// keepersMu guards the keepers, restorers and movers of all States, because a State may be copied until Kind is called.
 var keepersMu sync.RWMutex
 
 // KeepOnDelete adds a function that copies what must outlast [State.Delete] from the old value to the new
@@ -56,6 +56,27 @@ func (s *State[T]) KeepOnDelete(keep func(id placement.Identity, from, to *T)) {
 	defer keepersMu.Unlock()
 	s.keepers = append(slices.Clip(s.keepers), keep)
 }
+
+// keptRestorer returns after, with the data of before that a change has removed but must not erase. It reports
+// whether there was any. It must not modify what before refers to.
+type keptRestorer[T any] = func(a *Activation, before, after T) (_ T, isRestored bool)
+
+// restoreKept returns what to store for the result of a change. A change that replaces the whole value must not erase
+// what even a deletion keeps. If the change has also left nothing else, it ends as a deletion does, with an empty row.
+func (c *stateCell[T]) restoreKept(before, after T) T {
+	keepersMu.RLock()
+	restorers := c.state.restorers
+	keepersMu.RUnlock()
+	for _, restore := range restorers {
+		if restored, ok := restore(c.activation, before, after); ok {
+			c.mayBeDeleted = c.mayBeDeleted || isZeroValue(after)
+			after = restored
+		}
+	}
+	return after
+}
+
+func isZeroValue[T any](v T) bool { return reflect.ValueOf(&v).Elem().IsZero() }
 
 // keptMover stores elsewhere what a deletion has kept in v, and then removes that from v. It reports whether it
 // has changed v.

@@ -32,3 +32,10 @@ func (p privateState[T]) MoveAfterDelete(move keptMover[T]) {
 	defer keepersMu.Unlock()
 	p.s.movers = append(slices.Clip(p.s.movers), move)
 }
+
+// RestoreAfterChange adds a function that runs after each change, before its result is written.
+func (p privateState[T]) RestoreAfterChange(restore keptRestorer[T]) {
+	keepersMu.Lock()
+	defer keepersMu.Unlock()
+	p.s.restorers = append(slices.Clip(p.s.restorers), restore)
+}

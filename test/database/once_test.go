@@ -350,10 +350,61 @@ func TestOnce_Deletion(t *testing.T) {
 	o.reload()
 	o.wantTicket("ann", "k16", 17)
 	o.wantSold(0)
+}
 
-	o.wantTicket("ann", "erased", 1)
-	_, err = o.do(t, 1, func(ctx context.Context, a *lookupclient.Activation) error { return o.tickets.Set(ctx, a, tickets{}) })
+// A write that is not made by the Once may replace the whole value. A retry must still be recognized.
+func TestOnce_ReplacedValueKeepsReceipts(t *testing.T) {
+	type state = *lookupclient.State[tickets]
+	for name, replace := range map[string]func(context.Context, *lookupclient.Activation, state, tickets) error{
+		"Set": func(ctx context.Context, a *lookupclient.Activation, s state, next tickets) error {
+			return s.Set(ctx, a, next)
+		},
+		"Update": func(ctx context.Context, a *lookupclient.Activation, s state, next tickets) error {
+			_, err := s.Update(ctx, a, func(v *tickets) error { *v = next; return nil })
+			return err
+		},
+		"Change": func(ctx context.Context, a *lookupclient.Activation, s state, next tickets) error {
+			_, err := s.Change(ctx, a, func(v *tickets, _ *lookupclient.Key) error { *v = next; return nil })
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			site := newOnceSite(t, subject{driver: "sqlite"})
+			o := newOffice(t, site, sqlstate.OnceOptions{})
+			o.wantTicket("ann", "first", 1)
+			earlier := o.value()
+			o.wantTicket("ann", "second", 2)
+			for _, next := range []tickets{earlier, {Sold: 5}, {}} {
+				_, err := o.do(t, 1, func(ctx context.Context, a *lookupclient.Activation) error { return replace(ctx, a, o.tickets, next) })
+				check(t, err)
+				o.reload()
+				o.wantTicket("ann", "first", 1)
+				o.wantTicket("ann", "second", 2)
+				o.wantSold(next.Sold)
+			}
+			site.wantRows(t, "SELECT count(*) FROM berth_state WHERE identity LIKE '%/%' AND value IS NOT NULL", "0") // for a purge
+		})
+	}
+}
+
+// A program may make its value only when it needs one, so that its function for the field panics until then.
+func TestOnce_ValueWithoutPlaceForReceipts(t *testing.T) {
+	site := newOnceSite(t, subject{driver: "sqlite"})
+	s := openWith[*tickets](t, site, sqlstate.Options{})
+	once, err := sqlstate.OpenOnce[string](t.Context(), site.admin, s, func(v **tickets) *sqlstate.Receipts { return &(*v).Receipts })
 	check(t, err)
-	o.wantTicket("ann", "other", 1)
-	o.wantTicket("ann", "erased", 2)
+	h := newLoggingHost(t, make(logLines, 1000), map[string]lookupclient.Kind{"cart": s.Kind(lookupclient.Kind{})})
+	_, err = h.do(t, 1, func(ctx context.Context, a *lookupclient.Activation) error {
+		for _, sold := range []int{0, 5} {
+			if err := s.Set(ctx, a, &tickets{Sold: sold}); err != nil {
+				return err
+			}
+			got, err := once.Update(ctx, a, "ann", "first", nil, func(v **tickets) (string, error) { return sellTicket(*v) })
+			if got != ticket(1) || err != nil {
+				t.Errorf("after a value with %d sales: got %q, %v; want ticket 1", sold, got, err)
+			}
+		}
+		return s.Set(ctx, a, nil)
+	})
+	check(t, err)
 }
