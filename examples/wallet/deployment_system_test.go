@@ -140,10 +140,7 @@ const users = 8
 
 func userName(i int) string { return fmt.Sprint("user", i) }
 
-// hasKeys reports whether a user sends Idempotency-Key, and retries each payment until it succeeds.
-func hasKeys(user int) bool { return user%2 == 0 }
-
-// load has pairs of users who pay each other.
+// load has pairs of users who pay each other, and retry each payment until it succeeds.
 type load struct {
 	acknowledged, failed [users]atomic.Int64
 	stop                 func()
@@ -157,12 +154,9 @@ func (d *deployment) startLoad() *load {
 		payers.Go(func() {
 			payment := fmt.Sprintf(`{"to": %q, "amount": 1}`, userName(i^1))
 			for mustRetry := false; mustRetry || !stopped.Load(); time.Sleep(50 * time.Millisecond) {
-				var key []string
-				if hasKeys(i) {
-					key = []string{fmt.Sprint(l.acknowledged[i].Load())}
-				}
-				_, err := call(d.url, userName(i), "/payments", payment, key...)
-				mustRetry = err != nil && hasKeys(i) && !d.T.Failed()
+				key := fmt.Sprint(l.acknowledged[i].Load())
+				_, err := call(d.url, userName(i), "/payments", payment, key)
+				mustRetry = err != nil && !d.T.Failed()
 				if err != nil {
 					d.T.Log(err)
 					l.failed[i].Add(1)
@@ -225,13 +219,8 @@ func TestDeployment(t *testing.T) {
 			}
 		}
 		for i, w := range wallets {
-			least := l.acknowledged[i].Load()
-			most := least
-			if !hasKeys(i) {
-				most += l.failed[i].Load()
-			}
-			if w.Sent < least || w.Sent > most {
-				return fmt.Errorf("%s has sent %d payments, want %d to %d", userName(i), w.Sent, least, most)
+			if want := l.acknowledged[i].Load(); w.Sent != want {
+				return fmt.Errorf("%s has sent %d payments, want %d", userName(i), w.Sent, want)
 			}
 			if want := wallets[i^1].Sent - w.Sent; w.Balance != want {
 				return fmt.Errorf("%s has the balance %d, want %d", userName(i), w.Balance, want)

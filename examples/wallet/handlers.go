@@ -42,7 +42,7 @@ func respond(w http.ResponseWriter, result outcome, err error) {
 	case errors.Is(err, sqlstate.ErrKeyReused):
 		http.Error(w, "the Idempotency-Key belongs to another payment", http.StatusUnprocessableEntity)
 	case errors.Is(err, sqlstate.ErrEmptyKey):
-		http.Error(w, "the Idempotency-Key is empty", http.StatusBadRequest)
+		http.Error(w, "a payment needs the header Idempotency-Key", http.StatusBadRequest)
 	case err != nil:
 		log.Print(err)
 		http.Error(w, "the change may not have been saved", httproute.Status(err))

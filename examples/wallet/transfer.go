@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"net/http"
 
 	"github.com/berth/berth/lookupclient"
@@ -61,32 +60,12 @@ func (w *wallet) outcome() outcome { return outcome{balance: balance{w.Balance, 
 
 // pay makes a payment, unless an earlier request with the same Idempotency-Key has made it.
 func (b *bank) pay(r *http.Request, a *lookupclient.Activation, p payment) (outcome, error) {
-	ctx := r.Context()
-	if _, hasKey := r.Header["Idempotency-Key"]; !hasKey {
-		return b.payWithoutKey(ctx, a, p)
-	}
 	user, _, _ := r.BasicAuth()
 	idempotencyKey := r.Header.Get("Idempotency-Key")
 	request := []any{"pay", p.To, p.Amount}
-	return b.payments.Change(ctx, a, user, idempotencyKey, request, func(w *wallet, key *lookupclient.Key) (outcome, error) {
+	return b.payments.Change(r.Context(), a, user, idempotencyKey, request, func(w *wallet, key *lookupclient.Key) (outcome, error) {
 		return b.debit(w, key, p)
 	})
-}
-
-// errRefused ends an update that has nothing to write.
-var errRefused = errors.New("the payment is refused")
-
-func (b *bank) payWithoutKey(ctx context.Context, a *lookupclient.Activation, p payment) (result outcome, err error) {
-	_, err = b.wallets.Change(ctx, a, func(w *wallet, key *lookupclient.Key) (err error) {
-		if result, err = b.debit(w, key, p); result.Refusal != "" {
-			return errRefused
-		}
-		return err
-	})
-	if errors.Is(err, errRefused) {
-		return result, nil
-	}
-	return result, err
 }
 
 // debit takes the amount from the payer, and stores the message to the payee in the same write.

@@ -85,7 +85,7 @@ func call(base, user, path, body string, idempotencyKey ...string) (b balance, e
 
 func TestPayment_SurvivesAStop(t *testing.T) {
 	first, second := startWallets(t)
-	if _, err := call(first.URL, "ann", "/payments", `{"to": "bob", "amount": 30}`); err != nil {
+	if _, err := call(first.URL, "ann", "/payments", `{"to": "bob", "amount": 30}`, "a"); err != nil {
 		t.Fatal(err)
 	}
 	first.Stop()
@@ -128,14 +128,17 @@ func TestPayment_IdempotencyKey(t *testing.T) {
 	expect("a", 30, http.StatusOK, `{"balance":-30,"sent":1}`)
 	expect("b", amountMax, http.StatusConflict, "too low") // although the balance would now allow it
 	expect("a", 31, http.StatusUnprocessableEntity, "another payment")
-	expect("", 30, http.StatusBadRequest, "empty")
+	expect("", 30, http.StatusBadRequest, "needs the header")
 	expect("c", 1, http.StatusOK, `{"balance":-1,"sent":2}`)
 }
 
 func TestRequests_Rejected(t *testing.T) {
 	first, _ := startWallets(t)
 	const payment = `{"to": "bob", "amount": 1000000}`
-	for _, tt := range []struct {
+	if got, response, err := request(first.URL+"/wallets/ann/payments", "ann", payment); got != http.StatusBadRequest {
+		t.Errorf("without an idempotency key: got status %d, %q, %v; want 400", got, response, err)
+	}
+	for i, tt := range []struct {
 		user, path, body string
 		want             int
 	}{
@@ -145,7 +148,7 @@ func TestRequests_Rejected(t *testing.T) {
 		{"ann", "/wallets/ann/payments", payment, http.StatusOK},
 		{"ann", "/wallets/ann/payments", payment, http.StatusConflict},
 	} {
-		if got, response, err := request(first.URL+tt.path, tt.user, tt.body); got != tt.want {
+		if got, response, err := request(first.URL+tt.path, tt.user, tt.body, fmt.Sprint(i)); got != tt.want {
 			t.Errorf("%s as %q: got status %d, %q, %v; want %d", tt.path, tt.user, got, response, err, tt.want)
 		}
 	}
@@ -162,7 +165,7 @@ func TestWallet_UnknownFieldIsNotDropped(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitBalance(t, first.URL, "bob", 7)
-	if _, err := call(first.URL, "ann", "/payments", `{"to": "bob", "amount": 1}`); err == nil {
+	if _, err := call(first.URL, "ann", "/payments", `{"to": "bob", "amount": 1}`, "a"); err == nil {
 		t.Error("a wallet with an unknown field has made a payment")
 	}
 	var stored string

@@ -4,6 +4,7 @@ package deploytest
 
 import (
 	"crypto/hmac"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -70,7 +71,7 @@ func TestInstall_Wallet(t *testing.T) {
 
 	curl := "curl --silent --show-error --fail -u ann:" + walletPassword("ann")
 	m.await("curl --silent --fail localhost:8082/readyz")
-	m.run(curl + ` -d '{"to": "bob", "amount": 30}' localhost:8080/wallets/ann/payments`)
+	m.run(curl + ` -H 'Idempotency-Key: 1' -d '{"to": "bob", "amount": 30}' localhost:8080/wallets/ann/payments`)
 
 	t.Log("the reaper reports a crash, and systemd restarts the service")
 	m.run("systemctl kill --signal KILL wallet")
@@ -135,6 +136,7 @@ func callWallet(address, method, user, resource, body string) (string, error) {
 		return "", err
 	}
 	req.SetBasicAuth(user, walletPassword(user))
+	req.Header.Set("Idempotency-Key", rand.Text())
 	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Do(req)
 	if err != nil {
