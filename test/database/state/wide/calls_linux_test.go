@@ -3,6 +3,7 @@ package wide
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -156,6 +157,10 @@ var callInterfaces = []callInterface{
 	{viaGRPC, 16, 320, "`Discover`", discover, "NotFound"},
 	{viaHTTP, 16, 320, "`/livez`", func(s *site, _ target) error { return errorOf(s.callAPI("GET", "/livez", "")) }, "NOT_PLACED"},
 	{viaCommand, 1, 2, "`version`", func(s *site, _ target) error { return succeed(s.Berth("version", "version")) }, "got status 3,"},
+}
+
+func interfaceNamed(name string) callInterface {
+	return callInterfaces[slices.IndexFunc(callInterfaces, func(via callInterface) bool { return via.name == name })]
 }
 
 func callRows(b *testing.B) (rows []row) {

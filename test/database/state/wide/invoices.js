@@ -33,6 +33,11 @@ function write(value) {
   return pool.query("UPDATE samples SET value = $1 WHERE id = 1", [value]);
 }
 
+const handlers = {
+  jobs: { count: () => finish, limited: { timeout: 60_000, maxRunning: 1, run: () => finish } },
+  messages: { count: finish },
+};
+
 /** @type {Record<string, State<Invoice>>} */
 const states = {
   plain: await State.open(pool, "plain", initial),
@@ -40,7 +45,8 @@ const states = {
     deadline: (invoice) => (invoice.count ? farFuture + invoice.count : null),
     onDeadline: async () => {},
   }),
-  worker: await State.open(pool, "worker", initial, { jobs: { count: () => finish }, messages: { count: finish } }),
+  worker: await State.open(pool, "worker", initial, handlers),
+  repaired: await State.open(pool, "repaired", initial, handlers),
   stepped: await State.open(pool, "stepped", initial, { migrate: [increment] }),
   swept: await State.open(pool, "swept", initial, { migrate: [increment] }),
 };
@@ -61,6 +67,11 @@ const operations = {
     for (const row of rows) JSON.parse(row.value.slice("v1:".length));
     return rows.length;
   },
+  async headers() {
+    const { rows } = await pool.query("SELECT split_part(value, chr(10), 1) AS line FROM berth_state WHERE identity LIKE 'repaired/%'");
+    for (const row of rows) JSON.parse(row.line.slice("j".length));
+    return rows.length;
+  },
   async list() {
     const keys = [];
     for await (const { key } of states.swept.list()) keys.push(key);
@@ -68,6 +79,9 @@ const operations = {
   },
   sweep: () => states.swept.sweep(),
   schedule: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); key.schedule("count"); }),
+  limited: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); key.schedule("limited"); }),
+  later: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); return key.schedule("count", { at: farFuture }); }),
+  cancel: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); key.cancel("count"); }),
   send: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); key.send("worker", "inbox", "count"); }),
   finished: () => finished,
 };

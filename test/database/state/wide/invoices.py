@@ -10,7 +10,7 @@ from typing import Any
 
 import asyncpg
 import uvicorn
-from berth_state import AsyncState
+from berth_state import AsyncState, with_policy
 from fastapi import FastAPI, Request
 from fastapi.responses import PlainTextResponse
 
@@ -38,6 +38,21 @@ def schedule(invoice: Any, key: Any) -> None:
     key.schedule("count")
 
 
+def schedule_limited(invoice: Any, key: Any) -> None:
+    increment(invoice)
+    key.schedule("limited")
+
+
+def schedule_later(invoice: Any, key: Any) -> Any:
+    increment(invoice)
+    return key.schedule("count", at=FAR_FUTURE)
+
+
+def cancel(invoice: Any, key: Any) -> None:
+    increment(invoice)
+    key.cancel("count")
+
+
 def send(invoice: Any, key: Any) -> None:
     increment(invoice)
     key.send("worker", "inbox", "count")
@@ -59,10 +74,15 @@ async def ignore_deadline(headers: Any, invoice: Any) -> None:
 async def start() -> None:
     app.state.pool = await asyncpg.create_pool(url, min_size=16, max_size=16)
     app.state.finished = 0
+    handlers: dict[str, Any] = {
+        "jobs": {"count": count, "limited": with_policy(count, timeout=60, max_running=1)},
+        "messages": {"count": lambda v, key, m: finish(v)},
+    }
     options: dict[str, dict[str, Any]] = {
         "plain": {},
         "timed": {"deadline": deadline, "on_deadline": ignore_deadline},
-        "worker": {"jobs": {"count": count}, "messages": {"count": lambda v, key, m: finish(v)}},
+        "worker": handlers,
+        "repaired": handlers,
         "stepped": {"migrate": [increment]},
         "swept": {"migrate": [increment]},
     }
@@ -80,6 +100,14 @@ async def select_rows() -> int:
     rows = await app.state.pool.fetch(query)
     for row in rows:
         json.loads(row["value"].removeprefix("v1:"))
+    return len(rows)
+
+
+async def select_headers() -> int:
+    query = "SELECT split_part(value, chr(10), 1) FROM berth_state WHERE identity LIKE 'repaired/%'"
+    rows = await app.state.pool.fetch(query)
+    for row in rows:
+        json.loads(row[0].removeprefix("j"))
     return len(rows)
 
 
@@ -101,12 +129,20 @@ async def run(state: AsyncState[Any], request: Request, op: str) -> int:
             await write(json.dumps(json.loads(app.state.sample), separators=(",", ":")))
         case "select":
             return await select_rows()
+        case "headers":
+            return await select_headers()
         case "list":
             return len([key async for key, _ in states["swept"].list()])
         case "sweep":
             return await states["swept"].sweep()
         case "schedule":
             await state.update(headers, schedule)
+        case "limited":
+            await state.update(headers, schedule_limited)
+        case "later":
+            await state.update(headers, schedule_later)
+        case "cancel":
+            await state.update(headers, cancel)
         case "send":
             await state.update(headers, send)
         case "finished":

@@ -39,6 +39,18 @@ type tax struct {
 	Class   string `json:"class"`
 }
 
+// jobHeader is the line of a row that has its jobs.
+type jobHeader struct {
+	Jobs []struct {
+		Token    string `json:"t"`
+		Name     string `json:"name"`
+		At       int64  `json:"at"`
+		Tries    int    `json:"tries"`
+		Error    string `json:"error"`
+		FailedAt int64  `json:"failedAt"`
+	} `json:"jobs"`
+}
+
 type invoiceService struct {
 	db       *sql.DB
 	client   *lookupclient.Client
@@ -61,7 +73,7 @@ func serveInvoices(args []string) (err error) {
 		return err
 	}
 	s := &service.Service{Listen: args[0], PeerListen: args[2], Client: config}
-	for _, kind := range []string{"plain", "worker", "swept"} {
+	for _, kind := range []string{"plain", "worker", repairedKind, "swept"} {
 		state, err := sqlstate.Open[invoice](ctx, v.db)
 		if err != nil {
 			return err
@@ -82,9 +94,11 @@ func (v *invoiceService) addHandlers(state *lookupclient.State[invoice]) {
 		v.finished.Add(1)
 		return nil
 	}
-	lookupclient.HandleJob(state, "count", func(context.Context, *lookupclient.Job[invoice, struct{}]) (lookupclient.Change[invoice], error) {
+	count := func(context.Context, *lookupclient.Job[invoice, struct{}]) (lookupclient.Change[invoice], error) {
 		return finish, nil
-	})
+	}
+	lookupclient.HandleJob(state, "count", count)
+	lookupclient.HandleJobWith(state, "limited", lookupclient.JobPolicy{Timeout: time.Minute, MaxRunning: 1}, count)
 	lookupclient.HandleMessage(state, "count", func(value *invoice, key *lookupclient.Key, _ lookupclient.Message[struct{}]) error {
 		return finish(value, key)
 	})
@@ -132,23 +146,37 @@ func (v *invoiceService) run(r *http.Request, a *lookupclient.Activation, op str
 		text, printErr := json.Marshal(&value)
 		return 0, errors.Join(parseErr, printErr, v.write(ctx, text))
 	case "select":
-		return v.selectRows(ctx)
+		return selectRows[invoice](ctx, v.db, `SELECT value FROM berth_state WHERE identity LIKE 'swept/%'`)
+	case "headers":
+		return selectRows[jobHeader](ctx, v.db, `SELECT substr(split_part(value, chr(10), 1), 2) FROM berth_state WHERE identity LIKE 'repaired/%'`)
 	case "list":
 		return v.list(ctx)
 	case "sweep":
 		return v.states["swept"].Sweep(ctx, v.client, "swept")
-	case "schedule", "send":
+	case "schedule", "limited", "later", "cancel", "send":
 		return 0, errorOf(state.Change(ctx, a, func(value *invoice, key *lookupclient.Key) error {
 			value.Count++
-			if op == "send" {
-				return key.Send(placement.Identity{Kind: "worker", Key: "inbox"}, "count", struct{}{})
-			}
-			return key.Schedule("count", lookupclient.JobOptions{})
+			return useKey(key, op)
 		}))
 	case "finished":
 		return int(v.finished.Load()), nil
 	}
 	return 0, fmt.Errorf("unknown operation %q", op)
+}
+
+func useKey(key *lookupclient.Key, op string) error {
+	switch op {
+	case "schedule":
+		return key.Schedule("count", lookupclient.JobOptions{})
+	case "limited":
+		return key.Schedule("limited", lookupclient.JobOptions{})
+	case "later":
+		return errorOf(key.ScheduleWithToken("count", lookupclient.JobOptions{At: time.Now().Add(24 * time.Hour)}))
+	case "cancel":
+		key.Cancel("count")
+		return nil
+	}
+	return key.Send(placement.Identity{Kind: "worker", Key: "inbox"}, "count", struct{}{})
 }
 
 func (v *invoiceService) write(ctx context.Context, text []byte) error {
@@ -174,8 +202,9 @@ func (v *invoiceService) list(ctx context.Context) (n int, _ error) {
 	return n, nil
 }
 
-func (v *invoiceService) selectRows(ctx context.Context) (n int, _ error) {
-	rows, err := v.db.QueryContext(ctx, `SELECT value FROM berth_state WHERE identity LIKE 'swept/%'`)
+// selectRows parses each row of a query as a T.
+func selectRows[T any](ctx context.Context, db *sql.DB, query string) (n int, _ error) {
+	rows, err := db.QueryContext(ctx, query)
 	if err != nil {
 		return 0, err
 	}
@@ -185,7 +214,7 @@ func (v *invoiceService) selectRows(ctx context.Context) (n int, _ error) {
 		if err := rows.Scan(&text); err != nil {
 			return n, err
 		}
-		if err := json.Unmarshal(text, new(invoice)); err != nil {
+		if err := json.Unmarshal(text, new(T)); err != nil {
 			return n, err
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/proctest"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 )
 
 // This file has the stored state, in a service of each language. The three services have one protocol:
@@ -19,14 +21,17 @@ import (
 //	POST /KIND/KEY?op=OP&n=N
 //
 // does an operation N times, and responds with a number. The kind chooses the State: plain, timed (with a
-// deadline), worker (with a job and a message), and stepped and swept (with a step).
+// deadline), worker and repaired (with jobs and a message), and stepped and swept (with a step).
 //
 //	set             stores the body as the value, and keeps it as the sample
 //	get, update     call that method; update returns the value's count
 //	parse, rewrite  parse the sample; rewrite also prints the result, and stores that as write does
 //	write, select   use only the driver: store the sample, or read and parse the kind's rows
+//	headers         uses only the driver: reads and parses the jobs of the kind repaired
 //	list, sweep     call that method, and return the number of keys
 //	schedule, send  add a job, or a message to the key "inbox"
+//	limited         adds a job that has a timeout, and of which only one runs at a time
+//	later, cancel   add a job for tomorrow and get its token, or cancel it by its name
 //	finished        returns how many jobs and messages have made their change
 //	watch           watches the key until its count is N; it does so only once
 
@@ -34,16 +39,18 @@ import (
 type invoices struct {
 	*site
 	db       *sql.DB
+	jobs     apiv1.JobsClient
 	address  string
 	pid      int // of the service, without its agent
 	finished int // jobs and messages
 }
 
-var stateKinds = []string{"plain", "timed", "worker", "stepped", "swept"}
+var stateKinds = []string{"plain", "timed", "worker", repairedKind, "stepped", "swept"}
 
 // startInvoices starts a service. program gets the port and the database's URL as further arguments.
 func startInvoices(b *testing.B, language string, program ...string) *invoices {
 	v := &invoices{site: newSite(b)}
+	v.jobs = apiv1.NewJobsClient(v.conn)
 	source := proctest.StartPostgres(b)
 	url := "postgres://test@/postgres?" + strings.Fields(source)[0] // host=DIRECTORY
 	var err error
@@ -120,8 +127,12 @@ func (v *invoices) timeOperations(op string, in stateInput) time.Duration {
 	}
 	return v.timeOf(v.counted(false), in.requests, func() {
 		v.Must(inParallel(keys, in.requests, func(i int) error { return errorOf(v.do(fmt.Sprint("worker/", i%keys), op, 1, "")) }))
-		proctest.Await(v.T, "the jobs and messages", func() bool { return v.must("plain/busy", "finished", 1, "") >= v.finished })
+		v.awaitFinished()
 	})
+}
+
+func (v *invoices) awaitFinished() {
+	proctest.Await(v.T, "the jobs and messages", func() bool { return v.must("plain/busy", "finished", 1, "") >= v.finished })
 }
 
 // timeWatched returns the cost of an update that some requests watch.
@@ -142,24 +153,36 @@ func (v *invoices) timeWatched(watchers int, in stateInput) time.Duration {
 }
 
 // storeIdleKeys stores values of new keys, and removes the kind's other rows if it is read as a whole.
-func (v *invoices) storeIdleKeys(kind, header string, in stateInput) (identities []string) {
-	if kind == "swept" {
-		v.Must(errorOf(v.db.Exec(`DELETE FROM berth_state WHERE identity LIKE 'swept/%'`)))
+func (v *invoices) storeIdleKeys(kind, header string, in stateInput) []placement.Identity {
+	if kind == "swept" || kind == repairedKind {
+		v.Must(errorOf(v.db.Exec(`DELETE FROM berth_state WHERE identity LIKE $1`, kind+"/%")))
 	}
-	for _, id := range v.newIdentities(kind, in.keys, usualKeyBytes) {
+	ids := v.newIdentities(kind, in.keys, usualKeyBytes)
+	var identities []string
+	for _, id := range ids {
 		identities = append(identities, id.String())
 	}
 	const insert = `INSERT INTO berth_state (identity, epoch, version, value) SELECT unnest($1::text[]), 1, 1, $2`
 	v.Must(errorOf(v.db.Exec(insert, identities, header+v.newInvoice(in.size))))
-	return identities
+	return ids
+}
+
+// requestAll sends one request for each identity.
+func (v *invoices) requestAll(ids []placement.Identity, op string) {
+	v.Must(inParallel(16, len(ids), func(i int) error { return errorOf(v.do(ids[i].String(), op, 1, "")) }))
 }
 
 // timeFirstCalls returns the cost of a request for an idle key, which includes its placement and its load.
 func (v *invoices) timeFirstCalls(kind, op string, in stateInput) time.Duration {
-	identities := v.storeIdleKeys(kind, "", in)
-	return v.timeOf(v.counted(false), in.keys, func() {
-		v.Must(inParallel(16, in.keys, func(i int) error { return errorOf(v.do(identities[i], op, 1, "")) }))
-	})
+	ids := v.storeIdleKeys(kind, "", in)
+	return v.timeOf(v.counted(false), in.keys, func() { v.requestAll(ids, op) })
+}
+
+// timeSecondCalls returns the cost of a request for a key that an earlier request has loaded.
+func (v *invoices) timeSecondCalls(earlier, op string, in stateInput) time.Duration {
+	ids := v.storeIdleKeys("worker", "", in)
+	v.requestAll(ids, earlier)
+	return v.timeOf(v.counted(false), in.keys, func() { v.requestAll(ids, op) })
 }
 
 // timeWholeKind returns the cost for each key of an operation on all keys. header precedes each value.
@@ -218,6 +241,9 @@ func stateRows(b *testing.B, l language) (rows []row) {
 		firstCalls := func(kind, op string) measurement {
 			return func() time.Duration { return v().timeFirstCalls(kind, op, in) }
 		}
+		secondCalls := func(earlier, op string) measurement {
+			return func() time.Duration { return v().timeSecondCalls(earlier, op, in) }
+		}
 		wholeKind := func(op, header string) measurement {
 			return func() time.Duration { return v().timeWholeKind(op, header, in) }
 		}
@@ -242,8 +268,12 @@ func stateRows(b *testing.B, l language) (rows []row) {
 		add("Sweep", wholeKind("sweep", sweptHeader), "a first update", firstCalls("plain", "update"), 0)
 		add("Update with ten watches", watched(watchers), "none", watched(0), 0)
 		add("Update with a job", operations("schedule"), "an update", operations("update"), 0)
+		add("Update with a limited job", operations("limited"), "a job without a limit", operations("schedule"), 0)
+		add("Schedule with a token", secondCalls("update", "later"), "an update", secondCalls("update", "update"), 0)
+		add("Cancel", secondCalls("later", "cancel"), "an update", secondCalls("later", "update"), 0)
 		add("Update with a message", operations("send"), "an update", operations("update"), 0)
 	}
+	rows = append(rows, repairRows(v, l.name)...)
 	// Messages go last, because their receipts are removed some seconds later.
 	isMessage := func(r row) bool { return r.feature == "Update with a message" }
 	isOther := func(r row) bool { return !isMessage(r) }

@@ -17,7 +17,7 @@ import (
 var (
 	selection = flag.String("rows", "", "selects the rows whose \"feature, interface, input\" matches a `regexp`")
 	rounds    = flag.Int("rounds", 3, "how often each row is measured")
-	role      = flag.String("role", "", "set by the benchmark for its own services")
+	role      = flag.String("role", "", "set by the benchmark for its own processes")
 )
 
 func TestMain(m *testing.M) {
@@ -27,11 +27,13 @@ func TestMain(m *testing.M) {
 		log.Fatal(serveInvoices(flag.Args()))
 	case "echo":
 		log.Fatal(serveEcho(flag.Arg(0)))
+	case "alarms":
+		runAlarmTest(flag.Args())
 	}
 	m.Run()
 }
 
-// ownCommand returns the command that runs this program as a service.
+// ownCommand returns the command that runs this program in a role.
 func ownCommand(b *testing.B, role string) []string {
 	path, err := os.Executable()
 	if err != nil {
@@ -103,6 +105,7 @@ var parts = []struct {
 	rows func(*testing.B) []row
 }{
 	{"calls", callRows}, {"bulk", bulkRows}, {"watch", watchRows}, {"files", fileRows}, {"agent", agentRows},
+	{"revocations", revocationRows}, {"init", initRows}, {"fastforward", fastForwardRows},
 	{"go", goRows}, {"node", nodeRows}, {"python", pythonRows},
 }
 
