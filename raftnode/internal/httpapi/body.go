@@ -2,15 +2,12 @@ package httpapi
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"os"
 	"time"
-
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/berth/berth/raftnode/internal/api/requestlimit"
 )
@@ -95,54 +92,4 @@ func readBody(r *http.Request, memory *requestlimit.Reservation) ([]byte, error)
 		}
 	}
 	return nil, httpError(http.StatusRequestEntityTooLarge, "the request body has more than %d bytes", bodyBytesMax)
-}
-
-// checkBodyItems rejects a JSON body for request type m if one of its lists or maps has too many
-// items. It leaves all other errors to the decoder. No body has a nested list.
-func checkBodyItems(r *http.Request, m protoreflect.MessageDescriptor) error {
-	hasList := false
-	for i := range m.Fields().Len() {
-		hasList = hasList || m.Fields().Get(i).Cardinality() == protoreflect.Repeated
-	}
-	if !hasList {
-		return nil
-	}
-	var consumed bytes.Buffer
-	d := json.NewDecoder(io.TeeReader(r.Body, &consumed))
-	r.Body = io.NopCloser(io.MultiReader(&consumed, r.Body))
-	if token, _ := d.Token(); token != json.Delim('{') {
-		return nil
-	}
-	var skipped json.RawMessage
-	for d.More() {
-		token, _ := d.Token() // an error recurs below
-		name, _ := token.(string)
-		field := fieldNamed(m, name)
-		if field == nil || field.Cardinality() != protoreflect.Repeated {
-			if d.Decode(&skipped) != nil {
-				return nil
-			}
-			continue
-		}
-		open, err := d.Token()
-		if err != nil {
-			return nil
-		}
-		if _, ok := open.(json.Delim); !ok {
-			continue // null
-		}
-		for n := 1; d.More(); n++ {
-			if err := requestlimit.CheckItems(field, n); err != nil {
-				return err
-			}
-			if open == json.Delim('{') {
-				_, _ = d.Token() // the key
-			}
-			if d.Decode(&skipped) != nil {
-				return nil
-			}
-		}
-		_, _ = d.Token() // the closing delimiter
-	}
-	return nil
 }

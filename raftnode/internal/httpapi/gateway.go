@@ -115,12 +115,6 @@ func (j *jsonAPI) prepare(next runtime.HandlerFunc) runtime.HandlerFunc {
 			return
 		}
 		r.URL.RawQuery = query
-		if b.hasBody {
-			if err := checkBodyItems(r, b.method.Input()); err != nil {
-				j.fail(w, r, err)
-				return
-			}
-		}
 		if b.method.IsStreamingServer() {
 			disableProxyBuffering(w)
 			r = r.WithContext(context.WithValue(r.Context(), streamHeaderKey{}, w.Header()))

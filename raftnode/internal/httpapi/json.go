@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 
@@ -44,16 +43,16 @@ func (c *compactJSON) Delimiter() []byte { return nil }
 
 // NewDecoder returns a decoder that also accepts enums and durations as people type them.
 func (c *compactJSON) NewDecoder(r io.Reader) runtime.Decoder {
-	d := json.NewDecoder(r)
 	return runtime.DecoderFunc(func(v any) error {
-		var raw json.RawMessage
-		if err := d.Decode(&raw); err != nil {
+		m, ok := v.(proto.Message)
+		if !ok {
+			return fmt.Errorf("cannot decode a %T", v)
+		}
+		raw, err := readRequest(r, m.ProtoReflect().Descriptor())
+		if err != nil {
 			return err
 		}
-		if m, ok := v.(proto.Message); ok {
-			return decodeMessage(raw, m)
-		}
-		return c.Unmarshal(raw, v)
+		return decodeMessage(raw, m)
 	})
 }
 
