@@ -151,7 +151,7 @@ func (l *lookupCmd) lookupOne(ctx context.Context, id placement.Identity) error 
 	}
 	return l.Printer.Print(resp, func(r *output.Rows) {
 		lookupHeader(r)
-		lookupRow(r, resp.Placement, resp.Read)
+		lookupRow(r, resp.Placement, servedBy(resp.Read))
 	})
 }
 
@@ -205,8 +205,9 @@ func (l *lookupCmd) printBatch(resp *apiv1.BatchLookupResponse) error {
 			lookupHeader(rows)
 			l.header = true
 		}
+		server := servedBy(resp.Read)
 		for _, p := range found {
-			lookupRow(rows, p, resp.Read)
+			lookupRow(rows, p, server)
 		}
 	})
 }
@@ -225,8 +226,8 @@ func lookupHeader(r *output.Rows) {
 	r.Row("IDENTITY", "PHASE", "MEMBER", "ADDRESS", "EPOCH", "SERVED BY")
 }
 
-func lookupRow(r *output.Rows, p *apiv1.Placement, read *apiv1.Read) {
-	r.Row(p.Kind+"/"+p.Key, phaseText(p.Phase), p.Member, p.Address, p.Epoch, servedBy(read))
+func lookupRow(r *output.Rows, p *apiv1.Placement, server string) {
+	r.Row(p.Kind+"/"+p.Key, phaseText(p.Phase), p.Member, p.Address, p.Epoch, server)
 }
 
 func phaseText(p apiv1.Placement_Phase) string { return strings.ToLower(p.String()) }

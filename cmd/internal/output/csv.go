@@ -3,7 +3,6 @@ package output
 import (
 	"bufio"
 	"encoding/csv"
-	"fmt"
 	"regexp"
 	"strings"
 )
@@ -12,6 +11,8 @@ import (
 type Records struct {
 	out *bufio.Writer // retains the first error
 	csv *csv.Writer   // shares the buffer of out
+
+	record []string // reused for each row
 }
 
 // CSV prints the rows that fill adds. A command that streams calls it once for each page.
@@ -26,17 +27,19 @@ func (p *Printer) CSV(fill func(*Records)) error {
 var formulaStart = regexp.MustCompile(`(^|;)([\s"]*[-+=@])`)
 
 // Row adds a row. It puts an apostrophe before anything that a spreadsheet would run as a formula.
-func (r *Records) Row(cells ...any) { _ = r.csv.Write(asText(cells)) }
+func (r *Records) Row(cells ...any) { _ = r.csv.Write(r.asText(cells)) }
 
-func asText(cells []any) []string {
-	record := make([]string, len(cells))
-	for i, cell := range cells {
-		record[i] = fmt.Sprint(cell)
-		if mayHaveFormula(record[i]) {
-			record[i] = formulaStart.ReplaceAllString(record[i], "$1'$2")
+// asText returns the cells' texts, which are valid until its next call.
+func (r *Records) asText(cells []any) []string {
+	r.record = r.record[:0]
+	for _, cell := range cells {
+		text := cellText(cell)
+		if mayHaveFormula(text) {
+			text = formulaStart.ReplaceAllString(text, "$1'$2")
 		}
+		r.record = append(r.record, text)
 	}
-	return record
+	return r.record
 }
 
 // mayHaveFormula spares nearly all cells the regular expression.
@@ -49,7 +52,7 @@ func mayHaveFormula(cell string) bool {
 func (r *Records) IdentityRow(kind, key string, cells ...any) {
 	identity := kind + "/" + key
 	if mayHaveFormula(identity) && formulaStart.MatchString(identity) {
-		r.quotedRow(append([]string{identity}, asText(cells)...))
+		r.quotedRow(append([]string{identity}, r.asText(cells)...))
 		return
 	}
 	// encoding/csv cannot be told to quote a semicolon, at which a spreadsheet may split the key, or a
