@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/internal/mtls"
@@ -47,7 +48,10 @@ const hostBytesMax = 253
 var (
 	// hostName matches a host name in lower case. Hosts appear in shell commands and in YAML, so it allows no
 	// character that a shell, ssh or YAML would interpret.
-	hostName = regexp.MustCompile(`^([a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?\.)*[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
+	// It is compiled at its first use, because every command of berth would pay for that at its start.
+	hostName = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^([a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?\.)*[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`)
+	})
 	// onlyDigits matches a mistyped IPv4 address.
 	onlyDigits = regexp.MustCompile(`^[0-9.]+$`)
 )
@@ -75,7 +79,7 @@ func parseHost(text string) (string, error) {
 		return ip.String(), nil
 	}
 	host := strings.ToLower(text)
-	if len(host) > hostBytesMax || !hostName.MatchString(host) || onlyDigits.MatchString(host) {
+	if len(host) > hostBytesMax || !hostName().MatchString(host) || onlyDigits.MatchString(host) {
 		return "", errors.New("must be one host name or IP address, such as s1.example, without a user or a port")
 	}
 	return host, nil

@@ -45,7 +45,9 @@ const (
 )
 
 // keyPattern matches the keys that need no escaping in a path, a query, a header or JSON.
-var keyPattern = regexp.MustCompile(`^[\w.:@~-]{1,200}$`)
+var keyPattern = regexp.MustCompile(`^[\w.:@~-]+$`)
+
+const keyBytesMax = 200
 
 func letters(n int) string {
 	b := make([]byte, n)
@@ -171,8 +173,8 @@ func (k *key) applyPrepared(output string) error {
 			return fmt.Errorf("line %d of its output is neither 'NAME: VALUE' nor KEY=ANOTHER: send other output to /dev/null", i+1)
 		}
 	}
-	if !keyPattern.MatchString(k.name) {
-		return errors.New("the KEY that it printed must have 1 to 200 letters, digits or characters of _.:@~-")
+	if len(k.name) > keyBytesMax || !keyPattern.MatchString(k.name) {
+		return fmt.Errorf("the KEY that it printed must have 1 to %d letters, digits or characters of _.:@~-", keyBytesMax)
 	}
 	return nil
 }

@@ -15,15 +15,18 @@ const (
 )
 
 var (
-	// secretPatterns each have three groups, of which the second is the secret.
-	secretPatterns = []*regexp.Regexp{
-		regexp.MustCompile(`(://[^\s:/@]*:)(\S+)(@)`),                     // a URL
-		regexp.MustCompile(`(\w:)(\S+)(@tcp\()`),                          // MySQL's driver for Go
-		regexp.MustCompile(`(` + secretName + `"?[=:] ?["'])([^"']+)(.)`), // a quoted value
-		regexp.MustCompile(`(` + secretName + `=)([^\s&;"']+)()`),         // a variable or a parameter
-		regexp.MustCompile(`(-` + secretName + ` +)(\S+)()`),              // a flag in a script
-	}
-	secretFlag = regexp.MustCompile(`^-[\w-]*` + secretName + `$`)
+	// secretPatterns each have three groups, of which the second is the secret. They are compiled at their first
+	// use, because every command of berth would pay for that at its start.
+	secretPatterns = sync.OnceValue(func() []*regexp.Regexp {
+		return []*regexp.Regexp{
+			regexp.MustCompile(`(://[^\s:/@]*:)(\S+)(@)`),                     // a URL
+			regexp.MustCompile(`(\w:)(\S+)(@tcp\()`),                          // MySQL's driver for Go
+			regexp.MustCompile(`(` + secretName + `"?[=:] ?["'])([^"']+)(.)`), // a quoted value
+			regexp.MustCompile(`(` + secretName + `=)([^\s&;"']+)()`),         // a variable or a parameter
+			regexp.MustCompile(`(-` + secretName + ` +)(\S+)()`),              // a flag in a script
+		}
+	})
+	secretFlag = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^-[\w-]*` + secretName + `$`) })
 )
 
 // secrets collects the headers and passwords of a run, because a service may quote them in its
@@ -58,7 +61,7 @@ func (s *secrets) hide(text string) string {
 }
 
 func maskPasswords(text string) (masked string, found []string) {
-	for _, pattern := range secretPatterns {
+	for _, pattern := range secretPatterns() {
 		for _, match := range pattern.FindAllStringSubmatch(text, -1) {
 			found = append(found, match[2])
 		}
@@ -89,7 +92,7 @@ func (s *secrets) extract(c Config) Config {
 	c.Command = slices.Clone(c.Command)
 	for i, word := range c.Command {
 		c.Command[i] = strip(word)
-		if i > 0 && secretFlag.MatchString(c.Command[i-1]) {
+		if i > 0 && secretFlag().MatchString(c.Command[i-1]) {
 			s.add(word)
 			c.Command[i] = mask
 		}

@@ -34,10 +34,13 @@ const (
 //go:embed page.html app.html style.css page.js
 var files embed.FS
 
-var page = template.Must(template.New("page.html").Funcs(template.FuncMap{
-	"style":  func() template.CSS { return template.CSS(mustRead("style.css")) },
-	"script": func() template.JS { return template.JS(mustRead("page.js")) },
-}).ParseFS(files, "page.html", "app.html"))
+// parseTemplates is not called at the program's start, because every command of berth would pay for that.
+func parseTemplates() *template.Template {
+	return template.Must(template.New("page.html").Funcs(template.FuncMap{
+		"style":  func() template.CSS { return template.CSS(mustRead("style.css")) },
+		"script": func() template.JS { return template.JS(mustRead("page.js")) },
+	}).ParseFS(files, "page.html", "app.html"))
+}
 
 func mustRead(name string) string {
 	b, err := files.ReadFile(name)
@@ -56,6 +59,7 @@ type Options struct {
 
 // Write writes the HTML report for a history and its results to w.
 func Write(w io.Writer, h *history.History, r *check.Results, o Options) error {
+	page := parseTemplates()
 	if appcheck.Applies(h) {
 		return page.ExecuteTemplate(w, "app.html", newAppPage(h, r))
 	}
