@@ -118,9 +118,10 @@ func (k *Keys) ShareRevocations() {
 	if err != nil { // the working directory is gone
 		path = k.files.CA
 	}
-	shared, _ := revokedByCAFile.LoadOrStore(path, k.revoked)
-	k.revoked = shared.(*revokedSet)
-	k.addFile(k.state.Load())
+	if shared, isOthers := revokedByCAFile.LoadOrStore(path, k.revoked); isOthers {
+		k.revoked = shared.(*revokedSet)
+		k.addFile(k.state.Load()) // until now, only k's own set had its file
+	}
 }
 
 // addFile adds the lists of the CRL file to the revocations.
