@@ -80,8 +80,8 @@ const operations = {
   sweep: () => states.swept.sweep(),
   schedule: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); key.schedule("count"); }),
   limited: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); key.schedule("limited"); }),
-  later: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); return key.schedule("count", { at: farFuture }); }),
-  cancel: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); key.cancel("count"); }),
+  later: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); key.scheduleWithToken("count", { id: "due", at: farFuture }); }),
+  cancel: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); key.cancel("due"); }),
   send: (state, req) => state.update(req.headers, (invoice, key) => { increment(invoice); key.send("worker", "inbox", "count"); }),
   finished: () => finished,
 };

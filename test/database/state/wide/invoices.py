@@ -43,14 +43,14 @@ def schedule_limited(invoice: Any, key: Any) -> None:
     key.schedule("limited")
 
 
-def schedule_later(invoice: Any, key: Any) -> Any:
+def schedule_later(invoice: Any, key: Any) -> None:
     increment(invoice)
-    return key.schedule("count", at=FAR_FUTURE)
+    key.schedule_with_token("count", id="due", at=FAR_FUTURE)
 
 
 def cancel(invoice: Any, key: Any) -> None:
     increment(invoice)
-    key.cancel("count")
+    key.cancel("due")
 
 
 def send(invoice: Any, key: Any) -> None:

@@ -171,9 +171,9 @@ func useKey(key *lookupclient.Key, op string) error {
 	case "limited":
 		return key.Schedule("limited", lookupclient.JobOptions{})
 	case "later":
-		return errorOf(key.ScheduleWithToken("count", lookupclient.JobOptions{At: time.Now().Add(24 * time.Hour)}))
+		return errorOf(key.ScheduleWithToken("count", lookupclient.JobOptions{ID: "due", At: time.Now().Add(24 * time.Hour)}))
 	case "cancel":
-		key.Cancel("count")
+		key.Cancel("due")
 		return nil
 	}
 	return key.Send(placement.Identity{Kind: "worker", Key: "inbox"}, "count", struct{}{})

@@ -31,7 +31,7 @@ import (
 //	list, sweep     call that method, and return the number of keys
 //	schedule, send  add a job, or a message to the key "inbox"
 //	limited         adds a job that has a timeout, and of which only one runs at a time
-//	later, cancel   add a job for tomorrow and get its token, or cancel it by its name
+//	later, cancel   add a job for tomorrow and get its token, or cancel it
 //	finished        returns how many jobs and messages have made their change
 //	watch           watches the key until its count is N; it does so only once
 
