@@ -268,6 +268,7 @@ func TestAgent_ChecksCertificate(t *testing.T) {
 		{mtls.Profile{Role: role.Member, Kinds: []string{"note"}}, service, 2, "--kinds doc,note"},
 		{mtls.Profile{Role: role.Client}, service, 2, "--role member"},
 		{mtls.Profile{Role: role.Client}, nil, 0, "is valid"},
+		{mtls.Profile{Role: role.Client, Kinds: []string{"note"}}, nil, 0, "is valid"},
 		{mtls.Profile{Role: role.Reader}, nil, 2, "--role client"},
 	} {
 		files, err := ca.IssueProfile(fmt.Sprint("c", i), time.Hour, c.profile)

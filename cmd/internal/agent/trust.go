@@ -38,7 +38,7 @@ func (c *Config) OpenTrust(log *slog.Logger) (*peertls.Trust, error) {
 	return trust, err
 }
 
-// CheckCertificate fails if the cluster would reject the agent's certificate for its role, or for a routed kind.
+// CheckCertificate fails if the cluster would reject the agent's certificate for its role, or for a kind that it hosts.
 // A role that comes from a grant is left to the servers, whose grants may differ.
 func (a *Agent) CheckCertificate() error {
 	keys, err := mtls.OpenWithCRL(a.config.TLS, a.config.CRLFile)
@@ -52,6 +52,9 @@ func (a *Agent) CheckCertificate() error {
 	stated, kinds := role.Of(keys.Leaf())
 	if stated != role.None && stated < needed {
 		return fmt.Errorf("%s has the role %s: issue it with berth certs --role %s", a.config.TLS.Cert, stated, needed)
+	}
+	if a.config.isGateway() {
+		return nil // gateways share their routes, and a certificate may limit one of them to some kinds
 	}
 	for _, kind := range a.table.Kinds {
 		if len(kinds) > 0 && !slices.Contains(kinds, kind) {
