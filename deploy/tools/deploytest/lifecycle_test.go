@@ -129,6 +129,19 @@ func (r *release) loseVolumes(pods ...string) {
 	}
 }
 
+// awaitRejected waits until the server in each pod rejects the certificate name.
+func (r *release) awaitRejected(name string, replicas int) {
+	for i := range replicas {
+		list := fmt.Sprintf("server list --timeout 20s --server berth-%d.berth-headless.%s.svc.cluster.local:7420", i, namespace)
+		eventually(r.t, func() error {
+			if _, err := output(r.client(name, list)); err == nil || !strings.Contains(err.Error(), "certificate") {
+				return fmt.Errorf("got %v, want a rejected certificate", err)
+			}
+			return nil
+		})
+	}
+}
+
 // wantReplaced checks that exactly the servers of these pods have new names.
 func wantReplaced(t *testing.T, before, after []string, pods ...int) {
 	t.Helper()
@@ -179,7 +192,21 @@ func install(t *testing.T) *release {
 	must(t, kubectl("delete secret berth-tls"))
 
 	wantText(t, must(t, r.shell(manual(t, "kubernetes.md", "Install")[0])), clientHost+":7420")
+	r.createTrust()
 	return r
+}
+
+func createTrustCommand(t *testing.T) string {
+	return manual(t, "kubernetes.md", "Connect your services")[0]
+}
+
+// createTrust creates the ConfigMap berth-trust, which the services' manifests need.
+func (r *release) createTrust() { must(r.t, r.shell(createTrustCommand(r.t))) }
+
+// useTrust gives that ConfigMap to the servers. As the manual says, it skips the command that creates it.
+func (r *release) useTrust() {
+	upgrade := strings.TrimPrefix(manual(r.t, "kubernetes.md", "TLS")[0], createTrustCommand(r.t))
+	must(r.t, r.shell(upgrade))
 }
 
 // nodes returns the nodes of the servers' pods, in the order of the pods. A pending pod has none.
@@ -212,7 +239,7 @@ func (r *release) drain() {
 	must(t, r.shell("kubectl create serviceaccount servers; kubectl create configmap more --from-file bundle.pem=certs/ca.crt"))
 	r.upgrade("updateStrategy=OnDelete", "config.read-leases=false,serviceAccountName=servers",
 		"extraVolumes[0].name=more,extraVolumes[0].configMap.name=more,extraVolumeMounts[0].name=more,extraVolumeMounts[0].mountPath=/more")
-	must(t, r.shell(manual(t, "kubernetes.md", "TLS")[0]))
+	r.useTrust()
 	must(t, kubectl("delete pod berth-0"))
 	must(t, kubectl("uncordon "+drained))
 }
@@ -253,10 +280,16 @@ func testLifecycle(t *testing.T) {
 		})
 	}
 	wantAccepted(false, true)
-	must(t, r.shell(`cat certs/ca.crt next/ca.crt >ca.crt; berth certs revoke carol
+	must(t, r.shell(`cat certs/ca.crt next/ca.crt >ca.crt; berth certs revoke carol --context none
 		kubectl create configmap berth-trust --from-file ca.crt --from-file certs/ca.crl --dry-run=client -o yaml | kubectl replace -f -`))
 	wantAccepted(true, false)
 	r.wantHistory(3)
+
+	r.step("a revocation that is sent to the cluster needs no file")
+	must(t, r.berth("certs", "dave", "--role", "reader"))
+	must(t, r.client("dave", "server list"))
+	wantText(t, must(t, r.client("alice", "certs revoke dave")), "the cluster has stored them")
+	r.awaitRejected("dave", 3)
 
 	r.step("a pod that has lost its volume returns as a new server")
 	r.loseVolumes("berth-0")
@@ -292,6 +325,7 @@ func testLifecycle(t *testing.T) {
 	r.loseVolumes("berth-0", "berth-1", "berth-2")
 	r.wantNoCluster()
 	r.restore()
+	r.awaitRejected("dave", 3) // only the backup has that revocation
 }
 
 // wantNoCluster checks that three pods run for longer than they would need to form a cluster, and

@@ -38,17 +38,9 @@ func startShop(t *testing.T) *shop {
 
 	s := &shop{release: releaseOf(t, newImageDir(t)), exits: watchExits(t)}
 	s.installChart()
-	createTrust, _ := revocationCommands(t)
-	must(t, s.shell(createTrust))
+	s.createTrust()
 	setVMClock(t)
 	return s
-}
-
-// revocationCommands returns the manual's commands that create the ConfigMap berth-trust, and that
-// give it to the servers.
-func revocationCommands(t *testing.T) (create, upgrade string) {
-	create, arguments, _ := strings.Cut(manual(t, "kubernetes.md", "TLS")[0], "helm ")
-	return create, "helm " + arguments
 }
 
 // TestKubelet runs the chart and the manual's samples on a real node.
@@ -61,10 +53,7 @@ func TestKubelet(t *testing.T) {
 		must(t, kubectl("delete pod berth-0"))
 		s.awaitReady("berth-0")
 	}, "berth 0")
-	s.step("an upgrade changes the image's tag, and adds a revocation list", func() {
-		_, upgrade := revocationCommands(t)
-		must(t, s.shell(upgrade))
-	}, "berth 0", "berth 0", "berth 0")
+	s.step("an upgrade changes the image's tag, and adds a revocation list", s.useTrust, "berth 0", "berth 0", "berth 0")
 	s.step("the agents roll", func() {
 		must(t, kubectl("rollout restart deployment/tickets"))
 		s.awaitRollout("tickets")
@@ -181,17 +170,9 @@ func (s *shop) revoke() {
 	t := s.t
 	must(t, s.berth("certs", "carol", "--role", "reader"))
 	must(t, s.client("carol", "server list"))
-	must(t, s.shell(`berth certs revoke carol
+	must(t, s.shell(`berth certs revoke carol --context none
 		kubectl create configmap berth-trust --from-file certs/ca.crt --from-file certs/ca.crl --dry-run=client -o yaml | kubectl replace -f -`))
-	for i := range s.servers {
-		list := fmt.Sprintf("server list --timeout 20s --server berth-%d.berth-headless.%s.svc.cluster.local:7420", i, namespace)
-		eventually(t, func() error {
-			if _, err := output(s.client("carol", list)); err == nil || !strings.Contains(err.Error(), "certificate") {
-				return fmt.Errorf("got %v, want a rejected certificate", err)
-			}
-			return nil
-		})
-	}
+	s.awaitRejected("carol", len(s.servers))
 }
 
 func (s *shop) saveBackups() {

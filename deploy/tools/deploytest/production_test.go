@@ -130,8 +130,8 @@ func TestInstall_Production(t *testing.T) {
 	wantText(t, s.run(curl+"/metrics"), "berth_placements_limit")
 	wantText(t, s.run(curl+"/v1/placements"), "PERMISSION_DENIED")
 
-	t.Log("a revocation needs no setting")
-	s.run("berth certs revoke prometheus\nssh s2.berth sudo tee /etc/berth/ca.crl <certs/ca.crl")
+	t.Log("one command revokes a certificate")
+	s.run("berth certs revoke prometheus")
 	s.operator.await("! " + curl + "/metrics --fail")
 
 	s.renewCertificates()
