@@ -78,6 +78,10 @@ func TestInstall_Wallet(t *testing.T) {
 	m.awaitLog(reaped)
 	m.await(curl + ` localhost:8080/wallets/ann/balance | grep '"balance":-30'`)
 
+	t.Log("the manual's commands restart the instance in place")
+	m.run(manual(t, "deploy.md", "Roll out a new version")[0])
+	wantText(t, m.run(curl+" localhost:8080/wallets/ann/balance"), `"balance":-30`)
+
 	m.run("systemctl stop wallet")
 	if result := m.property("wallet", "Result"); result != "success" {
 		t.Errorf("the stop has the result %s, want success", result)
