@@ -7,7 +7,7 @@ dist: ## Releases: build archives, Debian packages, an image and the Helm chart 
 
 test-deploy: $(STATE)/node_modules/.package-lock.json ## Tests: test the installations and the Helm chart: over ten minutes, root, Linux; KUBELET=1 adds a real kubelet in a virtual machine
 	@$(NEED_ROOT)
-	@$(INSTALL) deploy helm databases balancers $(if $(KUBELET),kubelet)
+	@$(INSTALL) deploy helm databases balancers frameworks $(if $(KUBELET),kubelet)
 	$(if $(KUBELET),@$(MAKE) --no-print-directory $(CACHE)/vm/disk.img)
 	$(GO) -C deploy/tools test -count=1 ./dist
 	$(GO) -C deploy/tools test -count=1 -timeout 2h -v ./deploytest -run '$(RUN)' $(if $(KUBELET),-vm $(CURDIR)/$(CACHE)/vm)
