@@ -107,7 +107,7 @@ func (s *shop) applySamples() {
 	t := s.t
 	t.Log("the manual's samples start agents, and a member with a reaper")
 	must(t, s.shell(manual(t, "deploy.md", "The agent in Kubernetes")[0]))
-	must(t, s.shell("kubectl create secret generic shop-berth-tls --from-file tls.crt=certs/shop.crt --from-file tls.key=certs/shop.key --from-file certs/ca.crt"))
+	must(t, s.shell("kubectl create secret tls shop-berth-tls --cert certs/shop.crt --key certs/shop.key"))
 	createSamples(t, "")
 	must(t, kubectl("expose deployment tickets --port 8080"))
 	s.awaitRollout("tickets")

@@ -61,6 +61,6 @@ func startRegistry(t *testing.T) {
 	push("tickets:1.0", derive(berth, service, v1.Config{Env: []string{"PATH=/usr/bin"}}))
 	push("shop:latest", derive(berth, service, v1.Config{
 		Entrypoint: []string{"/usr/bin/berth", "host", "--name", "shop-1", "--kinds", "cart", "--run-dir", "/run/members"},
-		Env:        []string{"BERTH_SERVER=berth:7420", "BERTH_TLS_CERT=/tls/tls.crt", "BERTH_TLS_KEY=/tls/tls.key", "BERTH_TLS_CA=/tls/ca.crt"},
+		Env:        []string{"BERTH_SERVER=berth:7420", "BERTH_TLS_CERT=/tls/tls.crt", "BERTH_TLS_KEY=/tls/tls.key", "BERTH_TLS_CA=/trust/ca.crt"},
 	}))
 }
