@@ -85,7 +85,9 @@ func (m *machine) copyPythonService() {
 
 	python := filepath.Join(repository, ".ci/cache/frameworks")
 	must(t, exec.Command("cp", "--archive", python, m.path("/opt/python")))
-	m.run("ln -sf /opt/python/bin/python3 /usr/local/bin/; mkdir /tmp/wheels")
+	// Through a link, a virtual environment would not find the standard library.
+	m.write("/tmp/python3", "#!/bin/sh\nexec /opt/python/bin/python3 \"$@\"\n")
+	m.run("install /tmp/python3 /usr/local/bin/; mkdir /tmp/wheels")
 	must(t, exec.Command(filepath.Join(python, "bin/python3"), "testdata/wheels.py", m.path("/tmp/wheels")))
 	m.write("/etc/pip.conf", "[global]\nno-index = true\nfind-links = /tmp/wheels\n")
 }
