@@ -72,9 +72,23 @@ test("without a majority, members and identities are shown as stale", async (t) 
   for (const server of others) process.kill(server.pid, "SIGKILL");
   const stale = new RegExp(`Stale: this is the state of ${survivor.name} at log index [1-9]`);
 
-  await t.test("members", async () => {
-    await go("#/members");
+  await t.test("the overview counts the requests that fail on this server", async () => {
+    await go("#/overview");
+    await sees(".verdict", /No (quorum|leader)/);
+    for (const command of ["lookup", "place"]) {
+      await Promise.all([
+        sees(".plot:has-text('Failed requests') li", new RegExp(`^${command} (0\\.0*)?[1-9]`)),
+        assert.rejects(cluster.berth(command, "cart/43", "--server", survivor.grpc, "--timeout", "5s")),
+      ]);
+    }
+  });
+
+  await t.test("members, without a wait for a leader that is known to be missing", async () => {
+    const first = page.waitForRequest(/v1\/members/);
+    await page.getByRole("link", { name: "Members", exact: true }).click();
+    assert.match((await first).url(), /level=stale/);
     await sees("[aria-label=Members] tr", cart.member);
+    assert.equal(await page.locator(":focus-visible").count(), 0, "a click has caused a focus ring");
     await sees("#banner", stale);
     await sees("#banner", /NO_(QUORUM|LEADER): /);
     await sees("#freshness", /Stale, at most \d.* old/);
@@ -92,6 +106,18 @@ test("without a majority, members and identities are shown as stale", async (t) 
       await sees("[aria-label=Shares] tr", row);
       await sees("#banner", stale);
     }
+  });
+
+  await t.test("a kind offers no grouping by berth's own labels", async () => {
+    await page.route(/v1\/members.*level=stale/, async (route) => {
+      const json = await (await route.fetch()).json();
+      for (const member of json.members) member.labels = { "berth.post": "1", "berth.table.cart": "2", zone: "a" };
+      await route.fulfill({ json });
+    });
+    await go("#/kind?name=cart");
+    await sees("[aria-label='Group by']", "zone");
+    assert.deepEqual(await page.locator("[aria-label='Group by'] a").allTextContents(), ["member", "zone"]);
+    await page.unrouteAll({ behavior: "wait" });
   });
 
   await t.test("a page without data does not claim a state", async () => {

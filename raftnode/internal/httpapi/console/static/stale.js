@@ -37,9 +37,20 @@ export async function currentOrStale(load) {
   } catch (error) {
     const cause = asApiError(error);
     if (!lacksLeader(cause)) throw cause;
-    const value = await load("stale");
-    return { ...value, fallback: { cause, read: value.read ?? {} } };
+    return ownState(load, cause);
   }
+}
+
+/**
+ * Reads the server's own state.
+ * @template {{read?: Read}} T
+ * @param {(level: "stale") => Promise<T>} load
+ * @param {ApiError} cause
+ * @returns {Promise<WithFallback<T>>}
+ */
+async function ownState(load, cause) {
+  const value = await load("stale");
+  return { ...value, fallback: { cause, read: value.read ?? {} } };
 }
 
 /**
@@ -51,9 +62,15 @@ export class FallbackFeed extends Feed {
   /**
    * @param {(level: "leader" | "stale") => Promise<T>} load
    * @param {AbortSignal} signal stops the feed
+   * @param {import("./feed.js").Source} status the cluster's status. If it already lacks a leader, the first load does not wait for one.
    */
-  constructor(load, signal) {
-    super(() => currentOrStale(load), signal);
+  constructor(load, signal, status) {
+    let outage = status.error && lacksLeader(status.error) ? status.error : null;
+    super(() => {
+      const cause = outage;
+      outage = null;
+      return cause ? ownState(load, cause) : currentOrStale(load);
+    }, signal);
   }
 
   get fallback() {

@@ -45,11 +45,11 @@ function delay({ waitsFor, failures, lastFailure }) {
  * @param {Context} context
  * @returns {Page}
  */
-export function openAlarms({ root, params, signal }) {
+export function openAlarms({ root, params, signal, status }) {
   const body = h("div", { class: "data" });
   root.append(form("alarms", params, [{ name: "kind", label: "Only this kind", hint: "all kinds" }], "Filter"), body);
   const kind = params.get("kind") ?? "";
-  const feed = new FallbackFeed((level) => load(kind, params.get("page") ?? "", level, signal), signal);
+  const feed = new FallbackFeed((level) => load(kind, params.get("page") ?? "", level, signal), signal, status);
   return { sources: [feed], render: () => patch(body, feed.value ? draw(feed.value, params) : loading(feed)) };
 }
 

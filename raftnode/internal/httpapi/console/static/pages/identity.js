@@ -46,7 +46,7 @@ const withoutOwner = new Map([
  * @param {Context} context
  * @returns {Page}
  */
-export function openIdentity({ root, params, signal, visit }) {
+export function openIdentity({ root, params, signal, visit, status }) {
   const text = params.get("id") ?? params.get("q") ?? "";
   /** @type {import("../widgets.js").Field[]} */
   const fields = [
@@ -73,7 +73,7 @@ export function openIdentity({ root, params, signal, visit }) {
       rejected = { problem: error.message };
       return rejected;
     }
-  }, signal);
+  }, signal, status);
 
   // The card stays once it has shown an owner, because the user may be watching that identity.
   let hadOwner = false;

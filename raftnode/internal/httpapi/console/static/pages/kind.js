@@ -20,6 +20,7 @@ import { failuresCard } from "./kinds.js";
 
 const labelsMax = 12;
 const drainsNamed = 3;
+const internalLabel = /^berth\.(post$|table\.)/;
 
 // The history outlasts a change of the grouping, which opens the page again.
 let recorded = { kind: "", history: new ShareHistory() };
@@ -38,7 +39,7 @@ export function openKind({ root, params, signal, status }) {
     const data = await load(name, params.get("by") ?? "", level, signal);
     if (data.counts && level !== "stale") history.record(data.loads, Date.now());
     return data;
-  }, signal);
+  }, signal, status);
   /** @type {unknown[]} */
   let drawn = [];
   return {
@@ -145,14 +146,14 @@ function drainVerdict(loads) {
 }
 
 /**
- * Links to the groupings by each label that the kind's members have.
+ * Links to the groupings by each label that the kind's members have, except those that berth sets for itself.
  * @param {MemberLoad[]} loads
  * @param {URLSearchParams} params
  */
 function groupLinks(loads, params) {
   const chosen = params.get("by") ?? "";
   const names = new Set(loads.flatMap((l) => Object.keys(l.member?.labels ?? {})));
-  const labels = [...names].sort(byName).slice(0, labelsMax);
+  const labels = [...names].filter((name) => !internalLabel.test(name)).sort(byName).slice(0, labelsMax);
   const choices = [...new Set(["", ...labels, chosen])];
   const links = choices.map((by) => h("a", { id: `by-${by}`, href: linkWith(params, { by }), "aria-current": by === chosen && "true" }, by ? userText(by) : "member"));
   return choices.length > 1 && h("div", { class: "choices", role: "group", "aria-label": "Group by" }, muted("Group by"), links);

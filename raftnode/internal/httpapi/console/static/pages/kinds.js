@@ -26,7 +26,7 @@ export function openKinds({ root, params, signal, status }) {
   const name = params.get("name") ?? "";
   const body = h("div", { class: "data" });
   root.append(form("kinds", params, [{ name: "name", label: "Kind", hint: "its name, or a part of it" }], "Show"), body);
-  const feed = new FallbackFeed((level) => load(level, signal), signal);
+  const feed = new FallbackFeed((level) => load(level, signal), signal, status);
   return {
     sources: [feed],
     render() {

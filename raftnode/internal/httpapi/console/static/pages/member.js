@@ -20,14 +20,14 @@ const eventsMax = 20;
  * @param {Context} context
  * @returns {Page}
  */
-export function openMember({ root, params, signal }) {
+export function openMember({ root, params, signal, status }) {
   const name = params.get("name") ?? "";
   const body = root.appendChild(h("div", { class: "data" }));
   if (!name) {
     body.append(empty("The address names no member. ", h("a", { href: href("members") }, "List the members.")));
     return { sources: [], render() {} };
   }
-  const feed = new FallbackFeed((level) => load(name, level, signal), signal);
+  const feed = new FallbackFeed((level) => load(name, level, signal), signal, status);
   const events = eventList({ title: "Recent events", filter: { member: name }, rowsMax: eventsMax }, signal);
   root.append(events.element);
   return {
