@@ -180,7 +180,7 @@ var reasons = []ReasonInfo{
 		"A server's version, or the cluster's feature level, is too old for this request. " +
 			"Or the caller is too old for the snapshot that it requests, or a member lacks the calls of berth job.",
 		"berth status shows each server's version and the feature level.",
-		"Finish upgrading the servers. If the error says so, then run berth upgrade finalize, or upgrade the caller or the member."},
+		"Upgrade what the error names: the servers, the caller, or a member and its library. If the error says so, then run berth upgrade finalize."},
 	{ReasonUnauthenticated, codes.Unauthenticated, false,
 		"The caller's credentials are missing or invalid.",
 		"Check that the caller has a certificate from a CA that the server trusts.",

@@ -83,7 +83,11 @@ func (s *jobSweepCmd) run(ctx context.Context, api apiv1.JobsClient) error {
 	}
 	err = s.Printer.Print(&total, func(r *output.Rows) {
 		rows, keys := english.Plural(int(total.Rows), "row", ""), english.Plural(int(total.Woken), "key", "")
-		r.Line("swept kind %s: read %s, and woke %s", s.req.Kind, rows, keys)
+		outcome := "swept"
+		if total.Failures > 0 {
+			outcome = "incomplete sweep of"
+		}
+		r.Line("%s kind %s: read %s, and woke %s", outcome, s.req.Kind, rows, keys)
 	})
 	if err != nil || total.Failures == 0 {
 		return err
