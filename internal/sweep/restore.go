@@ -114,8 +114,8 @@ func (s *sweeper) adopt(ctx context.Context, found mark) error {
 		return err
 	}
 	if found.Cluster != "" {
-		s.Warn("the table comes from another cluster, so its stored jobs run only when their keys are used; "+
-			"to run them all, use berth job sweep", "kind", s.Kind)
+		s.Warn("the table comes from another cluster, so its rows can reject this cluster's epochs, and its stored jobs do not start; "+
+			`for a development copy, reset the epochs and then sweep: see "After berth dev reset" in berth's docs/database.md`, "kind", s.Kind)
 	}
 	return nil
 }
