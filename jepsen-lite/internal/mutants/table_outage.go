@@ -63,7 +63,7 @@ func outageMutants() []Mutant {
 		{
 			Name: "restore-ignores-long-lease", About: "a restored cluster waits only for the default lease (U6)",
 			Test:    "TestOutage_WaitsForLongestLease",
-			patches: []patch{{"raftnode/run.go", "max(id.FormerTTL, n.inForce().MemberTTL)", "5 * time.Second"}},
+			patches: []patch{{"raftnode/run.go", "max(id.FormerTTL, n.inForce().MemberTTL)", "MemberTTLDefault"}},
 		},
 	}
 	for i := range list {
