@@ -105,7 +105,7 @@ func (b *bank) repairRestoreAndOutage() {
 	if list += b.want("job list account -o json", 0, "1-expire"); strings.Contains(list, "\x1b") || strings.Contains(list, "secret-payee") {
 		b.T.Errorf("the lists have a control character or an argument:\n%q", list)
 	}
-	b.want("job sweep account --dry-run", 0, "the 2 keys")
+	b.want("job sweep account --dry-run", 0, "would wake 2 keys")
 	b.want("job sweep account", 0, `woke [2-9] keys`)
 	b.awaitResult("restored", "lost")
 
