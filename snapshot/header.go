@@ -9,6 +9,14 @@ type Header struct {
 	Seed       uint64
 	Generation uint16
 	Index      uint64
+	// LongestLease is the larger of [Cluster.MaxMemberTTL] and [Cluster.MaxReadLease], in nanoseconds.
+	LongestLease uint64
+}
+
+// Header returns the header that a snapshot of v has.
+func (v *View) Header() Header {
+	c := v.Cluster
+	return Header{Seed: c.Seed, Generation: c.Generation, Index: v.Index, LongestLease: max(c.MaxMemberTTL, c.MaxReadLease)}
 }
 
 // DecodeHeader reads only the start of a snapshot, so the rest may be corrupt. Its errors are those
@@ -23,5 +31,5 @@ func DecodeHeader(r io.Reader) (Header, error) {
 	if err := d.decodeHeader(); err != nil {
 		return Header{}, err
 	}
-	return Header{Seed: d.e.v.Cluster.Seed, Generation: d.e.v.Cluster.Generation, Index: d.e.v.Index}, nil
+	return d.e.v.Header(), nil
 }

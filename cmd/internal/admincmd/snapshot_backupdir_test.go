@@ -86,6 +86,38 @@ func TestRestore_UsesNeighbors(t *testing.T) {
 	}
 }
 
+// The old cluster's members rely on its latest lease, whichever backup is restored.
+func TestRestore_AwaitsLaterLease(t *testing.T) {
+	const second, minute = uint64(time.Second), uint64(time.Minute)
+	for name, tt := range map[string]struct {
+		later []snapshot.Cluster // in the order of their indexes
+		want  time.Duration
+	}{
+		"no later backup":    {nil, 5 * time.Second},
+		"raised":             {[]snapshot.Cluster{{MaxMemberTTL: minute}}, time.Minute},
+		"longer read lease":  {[]snapshot.Cluster{{MaxMemberTTL: second, MaxReadLease: minute}}, time.Minute},
+		"lowered":            {[]snapshot.Cluster{{MaxMemberTTL: second}}, 5 * time.Second},
+		"raised and lowered": {[]snapshot.Cluster{{MaxMemberTTL: minute}, {MaxMemberTTL: 10 * second}}, 10 * time.Second},
+		"unrelated cluster":  {[]snapshot.Cluster{{MaxMemberTTL: minute}, {Seed: 2, MaxMemberTTL: 2 * minute}}, time.Minute},
+	} {
+		d := backupdir.Dir(t.TempDir())
+		old := writeBackup(t, d, snapshot.Cluster{ID: "old", FeatureLevel: 1, MaxMemberTTL: 5 * second}, 0, 5)
+		for i, cluster := range tt.later {
+			cluster.ID = fmt.Sprint("later", cluster.Seed)
+			writeBackup(t, d, cluster, 1+i, uint64(6+i))
+		}
+		var out strings.Builder
+		r := restoreCmd{App: &cli.App{Out: &out, Err: &out, Printer: output.Printer{Format: output.Table, Out: &out}}}
+		r.config = raftnode.RestoreConfig{Name: "s1", DataDir: t.TempDir(), DryRun: true}
+		if err := r.run([]string{old}); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if got := time.Duration(r.config.View.Cluster.MaxMemberTTL); got != tt.want {
+			t.Errorf("%s: the first server waits for leases of %v, want %v", name, got, tt.want)
+		}
+	}
+}
+
 // The servers have lost their disks and formed an empty cluster, whose backup is the newest.
 func TestRestore_RefusesUnrelatedClusters(t *testing.T) {
 	d := backupdir.Dir(t.TempDir())

@@ -103,6 +103,7 @@ func (r *restoreCmd) run(args []string) error {
 	for _, dir := range dirs {
 		r.skipTakenGenerations(dir)
 		r.keepLaterRevocations(dir)
+		r.awaitLaterLease(dir)
 	}
 	restored, err := r.restore(int64(info.Size))
 	refused, isRefused := errors.AsType[*raftnode.RefusedError](err)
