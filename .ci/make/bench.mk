@@ -28,7 +28,7 @@ bench-jobs: statetools $(GRAPHILE)/node_modules/.package-lock.json ## Benchmarks
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench '(WorkRates|FanOut)/$(RUN)' -benchtime 5x -timeout 30m ./state/bench -for 3s $(ARGS)
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'Jobs_Operator/$(RUN)' -benchtime 1x ./state
 
-bench-wide: statetools ## Benchmarks: time each feature through each interface, beside its floor: about seven minutes, Linux; ROWS=REGEXP selects rows
+bench-wide: statetools ## Benchmarks: time each feature through each interface, beside its floor: about twelve minutes, Linux; ROWS=REGEXP selects rows
 	@$(INSTALL) nginx
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench Wide -benchtime 1x -timeout 1h ./state/wide -rows '$(ROWS)'
 
