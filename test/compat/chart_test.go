@@ -12,7 +12,7 @@ import (
 	"testing/fstest"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // checkChart verifies that the tree's Helm chart accepts every setting that the release's accepts,
