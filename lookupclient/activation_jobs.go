@@ -2,6 +2,7 @@ package lookupclient
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/berth/berth/internal/jobs"
@@ -67,4 +68,45 @@ func (t *activationTable) jobRunner() (_ *jobs.Runner, stopTime time.Duration) {
 		}
 	}
 	return t.host.jobs.runner, stopTime
+}
+
+// newQueue returns the queue that starts the jobs and messages of the activation's row, until the activation
+// ends. It returns nil if the activation has no member.
+func (h stateHost) newQueue(row jobs.Row) *jobs.Queue {
+	a := h.a
+	if !a.hasMember() {
+		return nil
+	}
+	a.hasRunBesideTurns.Store(true)
+	queue := a.host().jobs.runner.NewQueue(a.Identity, a.Epoch, hostedKey{row, a})
+	privateActivation{a}.DrainJobsWith(queue.Drain, a.kind.jobStopTime())
+	// Activation.Context would turn off the default IdleTimeout, but a key whose jobs only wait may become idle.
+	context.AfterFunc(a.scope.Context(), queue.Close)
+	return queue
+}
+
+// hostedKey implements [jobs.Key]. The State provides the methods for the row, and the activation the others.
+type hostedKey struct {
+	jobs.Row
+	a *Activation
+}
+
+func (k hostedKey) Hold(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error {
+	return privateActivation{k.a}.HoldForAttempt(ctx, isDelivery, work)
+}
+
+func (k hostedKey) Move(wakeAt time.Time) { privateActivation{k.a}.MoveForJob(wakeAt) }
+
+// Receive stores a delivery of messages. The caller must be a handler of the activation.
+func (p privateActivation) Receive(ctx context.Context, d jobs.Delivery) (jobs.Ack, error) {
+	a := p.a
+	if !a.kind.hasJobs() {
+		return jobs.Ack{}, fmt.Errorf("in the receiver's release, kind %s has no messages", a.Identity.Kind)
+	}
+	defer p.BeginStoredWork()()
+	ack, err := a.cell.receive(ctx, d)
+	if err == nil && ack.WaitsForReceiver() {
+		a.host().warnings.callbackFailed(jobs.WaitSummary, a.Identity, fmt.Errorf("from %s: %s", d.From, ack.Failure))
+	}
+	return ack, err
 }

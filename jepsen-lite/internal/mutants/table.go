@@ -9,7 +9,7 @@ func All() []Mutant {
 		leaseMutants(), nodeMutants(), clientMutants(), stateMutants(), apiMutants(), groupMutants(),
 		libraryMutants(), storageMutants(), overloadMutants(), recoveryMutants(), offerMutants(),
 		agentMutants(), wakeMutants(), alarmServerMutants(), takeoverMutants(), outageMutants(),
-		lookupMutants(), onceMutants(), goJobMutants(), jobMutants(), revocationMutants(),
+		lookupMutants(), onceMutants(), goJobMutants(), activationMutants(), jobMutants(), revocationMutants(),
 	) {
 		if m.Scenario == "" {
 			simulated = append(simulated, m)

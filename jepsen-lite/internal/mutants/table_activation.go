@@ -1,0 +1,28 @@
+package mutants
+
+// activationMutants returns the mutants that patch the alarm, the turns and the stop of an activation with jobs.
+func activationMutants() []Mutant {
+	const (
+		recovery = "lookupclient/activation_alarm_recovery.go"
+		host     = "lookupclient/activation_statehost.go"
+		alarm    = "lookupclient/activation_alarm.go"
+
+		rows = "TestJobs"
+	)
+	return []Mutant{
+		goJobMutant("alarm-ignores-jobs", "the result of Kind.Alarm ends the alarm of a waiting job", rows,
+			patch{alarm, "next, err := a.withJobsAlarm(deadline)", "next, err := deadline, error(nil)"}),
+		goJobMutant("end-alarm-ignores-jobs", "EndAlarm ends the alarm of a waiting job", rows,
+			patch{alarm, " || a.needsAlarmForJobs()", ""}),
+		goJobMutant("load-sets-no-alarm", "after a restore, a load does not set the alarm of a job", rows,
+			patch{recovery, " && !a.needsAlarmForJobs()", ""}),
+		goJobMutant("move-aborts-jobs", "a move or a drain does not let running jobs finish", "TestJobStops_KeyIsServedWhileItsJobFinishes",
+			patch{"lookupclient/activation_table.go", "t.stopAfterJobs(a, ErrStopRequested)", "t.scheduleStop(a, ErrStopRequested)"}),
+		goJobMutant("jobs-use-up-lease", "a stop waits for jobs until the lease has expired", "TestJobStops_TimeLimits",
+			patch{"lookupclient/activation_jobs_stop.go", "if isLosingLease || ", "if "}),
+		goJobMutant("senders-hold-capacity", "senders whose receiver finds no room never become idle", "TestJobLimits_SendersMakeRoomForReceivers",
+			patch{"lookupclient/activation_requests.go", " && r.purpose != purposeDelivery", ""}),
+		goJobMutant("watch-ends-without-turn", "a handler continues beside another after its watch", rows,
+			patch{host, "		defer a.unpark(r)\n", ""}),
+	}
+}
