@@ -2,28 +2,29 @@
 // holders under partitions, pauses, crashes, disk failures and clock skew, and then check the
 // recorded history against berth's guarantees. docs/fault-tests.md explains how to run them.
 //
-// This package and all packages below it are test tooling, whose exported names may change.
+// This package has only what the commands berth fault and berth check call. It is test tooling, so its
+// names may change.
 //
-// The packages, from the lowest layer to the highest:
+// The packages in internal, from the lowest layer to the highest:
 //
-//	switchnet           hosts: network namespaces joined by a switch that delays and drops frames
-//	lossyfs             a FUSE file system that simulates power loss and I/O errors
-//	internal/clockskew  builds of Go programs whose clocks drift and jump
-//	internal/procs      child processes that can be killed, paused and restarted
-//	history             the record of a run, and its file format
-//	rundir              the directory that a run leaves
-//	internal/incident   failures of an application, from which berth must recover
-//	workload            the behavior of clients, members and lock holders
-//	nemesis             fault plans derived from a seed, and fault injection
-//	replay              replay of the committed log against a reference model
-//	check               one checker for each guarantee
-//	checktest           a generator of valid histories, to test the checkers
-//	internal/report     the HTML report of a run
-//	judge               checks a run directory and writes its report (berth check)
-//	runner              runs one scenario on real processes (berth fault run)
-//	internal/overlay    builds with patched source files
-//	internal/mutants    deliberate bugs that the fault tests must detect
-//	internal/sim        whole clusters in virtual time
+//	switchnet  hosts: network namespaces joined by a switch that delays and drops frames
+//	lossyfs    a FUSE file system that simulates power loss and I/O errors
+//	clockskew  builds of Go programs whose clocks drift and jump
+//	procs      child processes that can be killed, paused and restarted
+//	history    the record of a run, and its file format
+//	rundir     the directory that a run leaves
+//	incident   failures of an application, from which berth must recover
+//	workload   the behavior of clients, members and lock holders
+//	nemesis    fault plans derived from a seed, and fault injection
+//	replay     replay of the committed log against a reference model
+//	check      one checker for each guarantee
+//	checktest  a generator of valid histories, to test the checkers
+//	report     the HTML report of a run
+//	judge      checks a run directory and writes its report (berth check)
+//	runner     runs one scenario on real processes (berth fault run)
+//	overlay    builds with patched source files
+//	mutants    deliberate bugs that the fault tests must detect
+//	sim        whole clusters in virtual time
 //
 // berth fault app tests the user's own service instead. It starts at internal/faultapp.
 //

@@ -27,7 +27,7 @@ TOOLS := -toolexec 'env GOGC=400'
 JOBS    := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 ATONCE  := -p $(JOBS) -parallel $(JOBS) -vet=off $(TOOLS)
 LONGEST := $(addprefix github.com/berth/berth/,cmd/berth lookupclient/internal/integration raftnode cmd/internal/agent \
-	jepsen-lite/internal/sim raftnode/internal/api jepsen-lite/runner raftnode/internal/consensus/storage fsm snapshot raftnode/lease \
+	jepsen-lite/internal/sim raftnode/internal/api jepsen-lite/internal/runner raftnode/internal/consensus/storage fsm snapshot raftnode/lease \
 	lookupclient/internal/integration/service lookupclient/lookuptest)
 ALL = $(LONGEST) $(filter-out $(LONGEST),$(shell $(GO) list ./...))
 

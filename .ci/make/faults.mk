@@ -49,7 +49,7 @@ soak: build ## Faults: check that nothing grows with history, then repeat the fa
 
 faults: ## Faults: run SEEDS (default 200) new simulation seeds, then process and network faults: a few minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=$(or $(SEEDS),200) UNTIL=12s,\
-		$(GO) test -count=1 -tags system -v -run '^(TestRun_ProcessFaults|TestRun_Partition)$$' ./jepsen-lite/runner)
+		$(GO) test -count=1 -tags system -v -run '^(TestRun_ProcessFaults|TestRun_Partition)$$' ./jepsen-lite/internal/runner)
 
 # Each mutant starts with the simulation seed that detected it last time. A full run updates the file.
 MUTANT_SEEDS := jepsen-lite/internal/mutants/seeds.json

@@ -22,7 +22,7 @@ race race-build: RACED = $(CENTRAL) $(shell printf '%s\n' $(OTHERS) | awk '(NR +
 CLUSTER_TESTS = $(addsuffix /*_test.go,cmd/berth lookupclient/internal/integration lookupclient/lookuptest lookupclient/contract \
 	lookupclient/internal/integration/service lookupclient/internal/integration/httproute cmd/internal/agent test/stored test/fleet \
 	raftnode raftnode/raftnodetest raftnode/internal/api raftnode/internal/httpapi \
-	raftnode/internal/consensus/rafttransport raftnode/internal/consensus/raftgroup jepsen-lite/runner jepsen-lite/internal/sim)
+	raftnode/internal/consensus/rafttransport raftnode/internal/consensus/raftgroup jepsen-lite/internal/runner jepsen-lite/internal/sim)
 
 SHARED_INDEX := TestView_ReadWhileItIsEdited
 

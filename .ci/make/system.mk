@@ -13,7 +13,7 @@ WALLET  := examples/wallet
 ETCD    := lookupclient/contract/etcdstore
 ACTOR   := lookupclient/protoactor
 BALANCE := test/balancers
-RUNNER  := jepsen-lite/runner
+RUNNER  := jepsen-lite/internal/runner
 
 # $(call strict,MODULE) is go test in a module, but fails if a test is skipped.
 strict = $(CACHE)/noskips $(GO) -C $(1) test -json -count=1 -vet=off

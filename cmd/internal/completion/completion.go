@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/berth/berth/cmd/internal/cli"
-	"github.com/berth/berth/jepsen-lite/runner"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 // Enable adds the completions to the command tree when a shell requests one. It does not add them
@@ -161,7 +161,7 @@ func lockedCommand(c *cobra.Command, args []string, typed string) ([]string, cob
 
 func scenarios(_ *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 	var names []string
-	for _, s := range runner.Scenarios() {
+	for _, s := range jepsenlite.Scenarios() {
 		if strings.HasPrefix(s.Name, typed) && !slices.Contains(args, s.Name) {
 			names = append(names, cobra.CompletionWithDesc(s.Name, s.About))
 		}

@@ -10,13 +10,13 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/jepsen-lite/runner"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 // appCmd implements berth fault app.
 type appCmd struct {
 	*cli.App
-	config runner.AppConfig
+	config jepsenlite.AppConfig
 }
 
 func appCommand(a *cli.App) *cobra.Command {
@@ -50,7 +50,7 @@ the service does not work as described even without faults.`
 	f.StringSliceVar(&x.config.Faults, "faults", nil,
 		"experiments to run: concurrent, move, kill, reset, partition, freeze, deploy (default: all)")
 	cli.SetSyntax(f, cli.Words, "faults")
-	cli.SetEnum(f, "faults", runner.AppExperiments()...)
+	cli.SetEnum(f, "faults", jepsenlite.AppExperiments()...)
 	f.DurationVar(&x.config.Lease, "lease", 2*time.Second, "duration of the instances' leases")
 	f.StringVar(&x.config.Root, "store", "berth-faults", "parent directory of the run directories")
 	// A variable that is meant for another program must not choose what is run or written to.
@@ -68,8 +68,8 @@ func (x *appCmd) run(ctx context.Context, command []string) (err error) {
 	x.config.Version = cli.BuildVersion().Version
 	x.config.Logf = x.Logf
 	x.config.ShowSecrets = x.OutIsTerminal()
-	result, err := runner.RunApp(ctx, x.config)
-	if setup, ok := errors.AsType[*runner.AppSetupError](err); ok {
+	result, err := jepsenlite.RunApp(ctx, x.config)
+	if setup, ok := errors.AsType[*jepsenlite.AppSetupError](err); ok {
 		if setup.Output != "" {
 			x.Logf("%s", setup.Output)
 		}
@@ -90,7 +90,7 @@ func (x *appCmd) run(ctx context.Context, command []string) (err error) {
 	return &cli.ExitError{Status: cli.ExitOther}
 }
 
-func printAppResult(r *output.Rows, result *runner.AppResult) {
+func printAppResult(r *output.Rows, result *jepsenlite.AppResult) {
 	switch result.Verdict {
 	case verdictPassed:
 		r.Line("PASSED: no write was lost in %d requests", result.Operations)

@@ -15,9 +15,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/judge"
-	"github.com/berth/berth/jepsen-lite/rundir"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 // Check returns the command berth check.
@@ -31,13 +29,13 @@ logs. No cluster is needed.
 The exit status is 8 if a guarantee was violated, a checker was inconclusive, or a history is
 corrupt.
 
-Checkers: ` + strings.Join(check.Names(), ", ") + "."
+Checkers: ` + strings.Join(jepsenlite.CheckerNames(), ", ") + "."
 	c.Example = `  berth check berth-faults/latest
   berth check berth-faults/*/*-seed* -o jsonl | jq -r 'select(.results.passed | not) | .history'
   berth check history.jsonl --only owner,fence --page history.html`
 	c.Flags().StringSliceVar(&k.only, "only", nil, "checkers to run (default: all)")
 	cli.SetSyntax(c.Flags(), cli.Words, "only")
-	cli.SetEnum(c.Flags(), "only", check.Names()...)
+	cli.SetEnum(c.Flags(), "only", jepsenlite.CheckerNames()...)
 	c.Flags().DurationVar(&k.search, "search", 30*time.Second, "time limit of the linearizability search, per identity or lock")
 	c.Flags().StringVar(&k.page, "page", "", "write the HTML report to this file (one history only)")
 	c.Flags().BoolVar(&k.write, "write", false, "write the results and the HTML report to the run's directory")
@@ -55,10 +53,10 @@ type checkCmd struct {
 
 // checkedHistory is the output for one history.
 type checkedHistory struct {
-	History  string         `json:"history"`
-	Scenario string         `json:"scenario,omitempty"`
-	Seed     uint64         `json:"seed,omitempty"`
-	Results  *check.Results `json:"results,omitempty"`
+	History  string              `json:"history"`
+	Scenario string              `json:"scenario,omitempty"`
+	Seed     uint64              `json:"seed,omitempty"`
+	Results  *jepsenlite.Results `json:"results,omitempty"`
 	// Error is set if the history could not be read or its report could not be written.
 	Error string `json:"error,omitempty"`
 	Page  string `json:"page,omitempty"`
@@ -74,8 +72,8 @@ type checkedHistories struct {
 
 func (k *checkCmd) validate(paths []string) error {
 	for _, name := range k.only {
-		if !slices.Contains(check.Names(), name) {
-			return cli.Usagef("invalid --only %q: must be one of %s", name, strings.Join(check.Names(), ", "))
+		if !slices.Contains(jepsenlite.CheckerNames(), name) {
+			return cli.Usagef("invalid --only %q: must be one of %s", name, strings.Join(jepsenlite.CheckerNames(), ", "))
 		}
 	}
 	switch {
@@ -127,12 +125,12 @@ func (k *checkCmd) run(ctx context.Context, paths []string) error {
 // keep running until the process exits.
 func (k *checkCmd) check(ctx context.Context, path string) (*checkedHistory, error) {
 	type outcome struct {
-		judged *judge.Judged
+		judged *jepsenlite.Judged
 		err    error
 	}
 	done := make(chan outcome, 1)
 	go func() {
-		j, err := judge.Path(path, check.Options{Only: k.only, Search: k.search})
+		j, err := jepsenlite.JudgePath(path, jepsenlite.CheckOptions{Only: k.only, Search: k.search})
 		done <- outcome{j, err}
 	}()
 	x := &checkedHistory{History: path}
@@ -143,12 +141,12 @@ func (k *checkCmd) check(ctx context.Context, path string) (*checkedHistory, err
 		return nil, ctx.Err()
 	}
 	switch {
-	case judge.Damaged(o.err):
+	case jepsenlite.IsDamaged(o.err):
 		x.Error, x.damaged = o.err.Error(), true
 		return x, nil
 	case errors.Is(o.err, fs.ErrNotExist):
 		return x, &cli.ExitError{Status: cli.ExitNotFound, Err: o.err}
-	case errors.Is(o.err, rundir.ErrNoRun):
+	case errors.Is(o.err, jepsenlite.ErrNoRun):
 		return x, cli.Usagef("%v: history.jsonl is missing", o.err)
 	case o.err != nil:
 		return x, o.err
@@ -158,9 +156,9 @@ func (k *checkCmd) check(ctx context.Context, path string) (*checkedHistory, err
 }
 
 // writeOutputs writes the files that --write and --page request.
-func (k *checkCmd) writeOutputs(x *checkedHistory, j *judge.Judged) error {
+func (k *checkCmd) writeOutputs(x *checkedHistory, j *jepsenlite.Judged) error {
 	if k.write {
-		d, err := rundir.Open(x.History)
+		d, err := jepsenlite.OpenRun(x.History)
 		if err != nil {
 			return cli.Usagef("--write needs the directory of a run: %v", err)
 		}
@@ -177,7 +175,7 @@ func (k *checkCmd) writeOutputs(x *checkedHistory, j *judge.Judged) error {
 }
 
 // verdict summarizes the results in a few words.
-func verdict(r *check.Results) string {
+func verdict(r *jepsenlite.Results) string {
 	switch {
 	case r.Passed && r.ExpectedToFail:
 		return "FAILED, as expected"
@@ -185,9 +183,9 @@ func verdict(r *check.Results) string {
 		return "UNKNOWN: the machine was too slow to judge"
 	case r.Passed:
 		return "PASSED"
-	case r.ExpectedToFail && r.Valid == check.True:
+	case r.ExpectedToFail && r.Valid == jepsenlite.Valid:
 		return "NO VIOLATION, but one was expected"
-	case r.Valid == check.Unknown:
+	case r.Valid == jepsenlite.Unknown:
 		return "UNKNOWN"
 	}
 	return "FAILED"
@@ -216,7 +214,7 @@ func checkTable(r *output.Rows, x *checkedHistory) {
 }
 
 // checkerDetail returns a checker's explanation and the operations that show the violation.
-func checkerDetail(c check.Result) string {
+func checkerDetail(c jepsenlite.Result) string {
 	s := c.Why
 	if len(c.Ops) > 0 {
 		s += fmt.Sprintf(" (operations %s)", strings.Trim(fmt.Sprint(c.Ops), "[]"))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/jepsen-lite/runner"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 // Fault returns the command berth fault.
@@ -78,7 +78,7 @@ also 1 if a run missed a time limit while the machine was too slow to judge it.`
 // unknownScenario returns the usage error for a name that no scenario has.
 func unknownScenario(name string) error {
 	var names []string
-	for _, s := range runner.Scenarios() {
+	for _, s := range jepsenlite.Scenarios() {
 		names = append(names, s.Name)
 	}
 	return cli.Usagef("unknown scenario %q; see berth fault list%s", name, cli.Suggest(name, names))
@@ -95,7 +95,7 @@ type scenarioOutput struct {
 
 func listScenarios(a *cli.App) error {
 	var all []scenarioOutput
-	for _, s := range runner.Scenarios() {
+	for _, s := range jepsenlite.Scenarios() {
 		x := scenarioOutput{s.Name, s.About, s.Tier(), s.Servers, []string{}}
 		for _, f := range s.Faults {
 			x.Faults = append(x.Faults, f.String())

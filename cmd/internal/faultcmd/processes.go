@@ -9,36 +9,34 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/jepsen-lite/lossyfs"
-	"github.com/berth/berth/jepsen-lite/runner"
-	"github.com/berth/berth/jepsen-lite/workload"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 // processCommands returns the hidden commands with which berth fault starts the processes of a
 // run other than its servers.
 func processCommands(a *cli.App) []*cobra.Command {
-	var m workload.MemberConfig
+	var m jepsenlite.MemberConfig
 	member := cli.NewCommand("member", "Run a member for a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return cli.DuringShutdown(workload.RunMember(ctx, m, func() { printJoined(a, m.Name) }))
+		return cli.DuringShutdown(jepsenlite.RunMember(ctx, m, func() { printJoined(a, m.Name) }))
 	})
-	var l workload.LockerConfig
+	var l jepsenlite.LockerConfig
 	locker := cli.NewCommand("locker", "Run a lock holder for a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return cli.DuringShutdown(workload.RunLocker(ctx, l, func() { printJoined(a, l.Name) }))
+		return cli.DuringShutdown(jepsenlite.RunLocker(ctx, l, func() { printJoined(a, l.Name) }))
 	})
-	var k workload.ClientProcessConfig
+	var k jepsenlite.ClientProcessConfig
 	clientProc := cli.NewCommand("asker", "Run clients for a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return cli.DuringShutdown(workload.RunClientProcess(ctx, k, func() { printJoined(a, k.Name) }))
+		return cli.DuringShutdown(jepsenlite.RunClientProcess(ctx, k, func() { printJoined(a, k.Name) }))
 	})
 	disk := cli.NewCommand("disk", "Serve a file system that simulates power loss", cobra.NoArgs, func(context.Context, []string) error {
-		return lossyfs.Serve(os.Stdin, a.Out)
+		return jepsenlite.ServeDisk(os.Stdin, a.Out)
 	})
 	service := cli.NewCommand("service CONFIG", "Run the service behind an agent of a fault test", cobra.ExactArgs(1),
 		func(ctx context.Context, args []string) error {
-			return cli.DuringShutdown(runner.RunService(ctx, args[0]))
+			return cli.DuringShutdown(jepsenlite.RunService(ctx, args[0]))
 		})
 	sweep := cli.NewCommand("sweep MARK", "Kill the processes of berth fault app when it has exited", cobra.ExactArgs(1),
 		func(_ context.Context, args []string) error {
-			return runner.SweepApp(a.In, args[0])
+			return jepsenlite.CleanUpApp(a.In, args[0])
 		})
 	var unguarded string // clients accept --resource but do not use it
 	for _, x := range []struct {

@@ -14,15 +14,13 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/rundir"
-	"github.com/berth/berth/jepsen-lite/runner"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 // runCmd implements berth fault run.
 type runCmd struct {
 	*cli.App
-	config       runner.Config
+	config       jepsenlite.Config
 	where        siteFlags
 	all          bool
 	customBinary bool          // --binary was set
@@ -141,10 +139,10 @@ func (f *runCmd) freeDiskSpace(results []runResult, bytes uint64) {
 		if r.Verdict != verdictPassed || r.Folder == "" {
 			continue
 		}
-		if runner.HasRoom(f.config.Root, bytes) {
+		if jepsenlite.HasRoom(f.config.Root, bytes) {
 			return
 		}
-		dir, _ := rundir.Open(r.Folder) // Remove works even if the history is missing
+		dir, _ := jepsenlite.OpenRun(r.Folder) // Remove works even if the history is missing
 		if err := dir.Remove(); err != nil {
 			f.Logf("cannot remove %s to free disk space: %v", r.Folder, err)
 			return
@@ -164,7 +162,7 @@ func versionOf(ctx context.Context, binary string) (v cli.Version) {
 }
 
 // runSequential runs scenarios one at a time.
-func (f *runCmd) runSequential(ctx context.Context, scenarios []runner.Scenario) (results []runResult) {
+func (f *runCmd) runSequential(ctx context.Context, scenarios []jepsenlite.Scenario) (results []runResult) {
 	for _, s := range scenarios {
 		r := f.runOne(ctx, s)
 		results = append(results, r)
@@ -199,16 +197,16 @@ func sourceDir() string {
 const needsOwnBuild = "it builds its own berth with skewable clocks and would not test %s"
 
 // selectScenarios returns the scenarios that the command line selects.
-func (f *runCmd) selectScenarios(names []string) ([]runner.Scenario, error) {
+func (f *runCmd) selectScenarios(names []string) ([]jepsenlite.Scenario, error) {
 	if f.all && len(names) == 0 {
-		return runner.Scenarios(), nil
+		return jepsenlite.Scenarios(), nil
 	}
 	if f.all || len(names) == 0 {
 		return nil, cli.Usagef("specify either scenario names (see berth fault list) or --all")
 	}
-	var list []runner.Scenario
+	var list []jepsenlite.Scenario
 	for _, name := range names {
-		s, ok := runner.Find(name)
+		s, ok := jepsenlite.FindScenario(name)
 		if !ok {
 			return nil, unknownScenario(name)
 		}
@@ -222,7 +220,7 @@ func (f *runCmd) selectScenarios(names []string) ([]runner.Scenario, error) {
 
 // skipUnsupported filters out the scenarios that cannot be run with --binary. It logs each and
 // returns a result for it.
-func (f *runCmd) skipUnsupported(scenarios []runner.Scenario) (rest []runner.Scenario, skipped []runResult) {
+func (f *runCmd) skipUnsupported(scenarios []jepsenlite.Scenario) (rest []jepsenlite.Scenario, skipped []runResult) {
 	for _, s := range scenarios {
 		if !f.customBinary || !s.Clocks() {
 			rest = append(rest, s)
@@ -243,7 +241,7 @@ func (f *runCmd) skipUnsupported(scenarios []runner.Scenario) (rest []runner.Sce
 }
 
 // configFor returns the configuration for running a scenario.
-func (f *runCmd) configFor(s runner.Scenario) runner.Config {
+func (f *runCmd) configFor(s jepsenlite.Scenario) jepsenlite.Config {
 	c := f.config
 	c.Scenario = s
 	if f.all {
@@ -256,7 +254,7 @@ func (f *runCmd) configFor(s runner.Scenario) runner.Config {
 }
 
 // runOne runs a scenario in this process.
-func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
+func (f *runCmd) runOne(ctx context.Context, s jepsenlite.Scenario) runResult {
 	c := f.configFor(s)
 	c.Again = f.replayCommand(c)
 	duration := ""
@@ -265,12 +263,12 @@ func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 	}
 	f.Logf("\n%s, tier %d,%s seed %d: %s", s.Label(), c.Tier, duration, c.Seed, s.About)
 	begin := time.Now()
-	report, err := runner.Run(ctx, c)
-	var judged *check.Results
+	report, err := jepsenlite.Run(ctx, c)
+	var judged *jepsenlite.Results
 	if err == nil {
-		judged, err = runner.Judge(report.Dir)
+		judged, err = jepsenlite.JudgeRun(report.Dir)
 	} else if report != nil && report.Dir.Path() != "" && ctx.Err() == nil {
-		judged, _ = runner.Judge(report.Dir) // check the partial history
+		judged, _ = jepsenlite.JudgeRun(report.Dir) // check the partial history
 	}
 	r := runResult{Scenario: s.Label(), Seed: c.Seed, Tier: c.Tier, Verdict: verdictPassed, Again: c.Again}
 	if report != nil {
@@ -282,8 +280,8 @@ func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 		r.Report = report.Dir.Report()
 	}
 	r.Seconds = time.Since(begin).Seconds()
-	missing, isUnavailable := errors.AsType[*runner.UnavailableError](err)
-	space, lacksSpace := errors.AsType[*runner.SpaceError](err)
+	missing, isUnavailable := errors.AsType[*jepsenlite.UnavailableError](err)
+	space, lacksSpace := errors.AsType[*jepsenlite.SpaceError](err)
 	switch {
 	case ctx.Err() != nil && judged == nil:
 		r.Verdict, r.Why = verdictInterrupted, "interrupted"
@@ -292,16 +290,16 @@ func (f *runCmd) runOne(ctx context.Context, s runner.Scenario) runResult {
 	case lacksSpace:
 		r.Verdict, r.Why = verdictNoSpace, space.Error()
 	case judged != nil && judged.TooSlow:
-		r.Verdict, r.Why = verdictTooSlow, runner.Verdict(judged)
+		r.Verdict, r.Why = verdictTooSlow, jepsenlite.Verdict(judged)
 	case err != nil:
 		r.Verdict, r.Why = verdictFailed, err.Error()
-		if judged != nil && judged.Valid == check.False {
-			r.Why += "; " + runner.Verdict(judged)
+		if judged != nil && judged.Valid == jepsenlite.Invalid {
+			r.Why += "; " + jepsenlite.Verdict(judged)
 		}
 	case !judged.Passed:
-		r.Verdict, r.Why = verdictFailed, runner.Verdict(judged)
+		r.Verdict, r.Why = verdictFailed, jepsenlite.Verdict(judged)
 	default:
-		if err := runner.Tidy(report.Dir); err != nil {
+		if err := jepsenlite.TidyRun(report.Dir); err != nil {
 			r.Verdict, r.Why = verdictFailed, err.Error()
 		}
 	}
@@ -344,7 +342,7 @@ func (f *runCmd) printSummary(results []runResult) error {
 	err := output.List(&f.Printer, runResults{results}, results, func(t *output.Rows) {
 		t.Row("SCENARIO", "TIER", "SEED", "VERDICT", "OPERATIONS", "FAULTS", "SECONDS", "FOLDER")
 		for _, r := range results {
-			faults := check.FaultCount{Injected: r.Faults, Scenario: r.ScenarioFaults, Missing: r.MissingFaults}
+			faults := jepsenlite.FaultCount{Injected: r.Faults, Scenario: r.ScenarioFaults, Missing: r.MissingFaults}
 			t.Row(r.Scenario, fmt.Sprint(r.Tier), fmt.Sprint(r.Seed), r.Verdict, fmt.Sprint(r.Operations),
 				faults.String(), fmt.Sprintf("%.1f", r.Seconds), r.Folder)
 		}

@@ -18,7 +18,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/internal/child"
-	"github.com/berth/berth/jepsen-lite/runner"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 // parallelRunsMax bounds --at-once. Each run has about a dozen processes.
@@ -29,10 +29,10 @@ const stopTimeout = 30 * time.Second
 
 // runParallel runs scenarios concurrently in subprocesses, and prints the log of each when it
 // finishes. The results are in the same order as the scenarios.
-func (f *runCmd) runParallel(ctx context.Context, scenarios []runner.Scenario) []runResult {
-	if f.config.Source != "" && slices.ContainsFunc(scenarios, func(s runner.Scenario) bool { return s.Clocks() }) {
+func (f *runCmd) runParallel(ctx context.Context, scenarios []jepsenlite.Scenario) []runResult {
+	if f.config.Source != "" && slices.ContainsFunc(scenarios, func(s jepsenlite.Scenario) bool { return s.Clocks() }) {
 		f.Logf("building berth with skewable clocks; the first build takes a minute or two")
-		_ = runner.WarmBuildCache(ctx, f.config.Source) // the runs that need it report the error
+		_ = jepsenlite.WarmBuildCache(ctx, f.config.Source) // the runs that need it report the error
 	}
 	results := make([]runResult, len(scenarios))
 	var mu sync.Mutex // serializes the printing of logs
@@ -57,7 +57,7 @@ func (f *runCmd) runParallel(ctx context.Context, scenarios []runner.Scenario) [
 
 // schedule calls run with the index of each scenario, at most parallel at a time. Scenarios that
 // judge times come last, and run alone.
-func schedule(scenarios []runner.Scenario, parallel int, run func(i int)) {
+func schedule(scenarios []jepsenlite.Scenario, parallel int, run func(i int)) {
 	var shared, exclusive []int
 	for i, s := range scenarios {
 		if s.Exclusive() {
@@ -80,7 +80,7 @@ func schedule(scenarios []runner.Scenario, parallel int, run func(i int)) {
 
 // runInSubprocess runs a scenario in a subprocess and returns its result and its log. If the
 // subprocess prints no result, for example because it was killed, the run has failed.
-func (f *runCmd) runInSubprocess(ctx context.Context, s runner.Scenario) (r runResult, log string) {
+func (f *runCmd) runInSubprocess(ctx context.Context, s jepsenlite.Scenario) (r runResult, log string) {
 	runtime.LockOSThread() // Linux kills the subprocess when the thread that started it exits
 	defer runtime.UnlockOSThread()
 	c, begin := f.configFor(s), time.Now()
@@ -117,12 +117,12 @@ func (f *runCmd) runInSubprocess(ctx context.Context, s runner.Scenario) (r runR
 }
 
 // replayCommand returns the command line that repeats a run.
-func (f *runCmd) replayCommand(c runner.Config) string {
+func (f *runCmd) replayCommand(c jepsenlite.Config) string {
 	return localcluster.Command(append([]string{"berth"}, f.arguments(c)...))
 }
 
 // arguments returns the arguments that repeat a run, except for --store.
-func (f *runCmd) arguments(c runner.Config) []string {
+func (f *runCmd) arguments(c jepsenlite.Config) []string {
 	args := []string{"fault", "run", c.Scenario.Name, "--seed", fmt.Sprint(c.Seed)}
 	if c.Duration != 0 {
 		args = append(args, "--duration", c.Duration.String())

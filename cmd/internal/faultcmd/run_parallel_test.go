@@ -7,12 +7,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/runner"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 func TestSchedule_TimedScenariosRunAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		scenarios := runner.Scenarios()
+		scenarios := jepsenlite.Scenarios()
 		var running atomic.Int32
 		concurrent := make([]int32, len(scenarios)) // runs in progress halfway through each one
 		schedule(scenarios, 3, func(i int) {

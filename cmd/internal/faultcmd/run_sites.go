@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/berth/berth/cmd/internal/cli"
-	"github.com/berth/berth/jepsen-lite/runner"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 // siteFlags holds the sites and the cluster sizes in which each scenario runs. If a list is empty, the
@@ -19,14 +19,14 @@ type siteFlags struct {
 var clusterSizes = map[string]int{"3": 3, "5": 5}
 
 func siteNames() (names []string) {
-	for _, s := range runner.Sites() {
+	for _, s := range jepsenlite.Sites() {
 		names = append(names, s.Name)
 	}
 	return names
 }
 
 // combine returns each scenario in every combination of a site and a size.
-func (f *siteFlags) combine(scenarios []runner.Scenario) ([]runner.Scenario, error) {
+func (f *siteFlags) combine(scenarios []jepsenlite.Scenario) ([]jepsenlite.Scenario, error) {
 	if len(f.sizes) > 0 && len(f.sites) == 0 {
 		return nil, cli.Usagef("--cluster-size needs --site")
 	}
@@ -38,7 +38,7 @@ func (f *siteFlags) combine(scenarios []runner.Scenario) ([]runner.Scenario, err
 }
 
 // vary returns a copy of the scenarios for each value, or the scenarios if there are no values.
-func vary(scenarios []runner.Scenario, values []string, set func(*runner.Scenario, string) error) (all []runner.Scenario, err error) {
+func vary(scenarios []jepsenlite.Scenario, values []string, set func(*jepsenlite.Scenario, string) error) (all []jepsenlite.Scenario, err error) {
 	if len(values) == 0 {
 		return scenarios, nil
 	}
@@ -53,16 +53,16 @@ func vary(scenarios []runner.Scenario, values []string, set func(*runner.Scenari
 	return all, nil
 }
 
-func setSite(s *runner.Scenario, name string) error {
+func setSite(s *jepsenlite.Scenario, name string) error {
 	i := slices.Index(siteNames(), name)
 	if i < 0 {
 		return cli.Usagef("invalid --site %q: must be one of %s", name, strings.Join(siteNames(), ", "))
 	}
-	s.Site = runner.Sites()[i]
+	s.Site = jepsenlite.Sites()[i]
 	return nil
 }
 
-func setClusterSize(s *runner.Scenario, size string) error {
+func setClusterSize(s *jepsenlite.Scenario, size string) error {
 	n, ok := clusterSizes[size]
 	if !ok {
 		return cli.Usagef("invalid --cluster-size %q: must be 3 or 5", size)

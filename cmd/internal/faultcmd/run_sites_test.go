@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/berth/berth/jepsen-lite/runner"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 func TestSiteFlags_Combine(t *testing.T) {
@@ -17,9 +17,9 @@ func TestSiteFlags_Combine(t *testing.T) {
 		{"crashes", "", "5", "--cluster-size needs --site"},
 		{"storm", "zone", "3", "invalid --cluster-size 3: storm has two faults at a time, and needs 5 servers"},
 	} {
-		s, _ := runner.Find(tt.scenario)
+		s, _ := jepsenlite.FindScenario(tt.scenario)
 		flags := siteFlags{strings.Fields(tt.sites), strings.Fields(tt.sizes)}
-		all, err := flags.combine([]runner.Scenario{s})
+		all, err := flags.combine([]jepsenlite.Scenario{s})
 		var got []string
 		for _, s := range all {
 			got = append(got, s.Label())

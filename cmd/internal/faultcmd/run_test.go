@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/cmd/internal/cli"
-	"github.com/berth/berth/jepsen-lite/runner"
+	jepsenlite "github.com/berth/berth/jepsen-lite"
 )
 
 // Scenarios that cannot be run appear in the results and affect the exit status. The others are
@@ -20,7 +20,7 @@ func TestFaultRun_CustomBinarySkipsClockScenarios(t *testing.T) {
 	var stderr bytes.Buffer
 	f := runCmd{App: &cli.App{Err: &stderr}, all: true}
 	all, err := f.selectScenarios(nil)
-	if err != nil || len(all) != len(runner.Scenarios()) {
+	if err != nil || len(all) != len(jepsenlite.Scenarios()) {
 		t.Fatalf("selectScenarios = %d scenarios, %v; want all", len(all), err)
 	}
 	if rest, skipped := f.skipUnsupported(all); len(rest) != len(all) || skipped != nil || stderr.Len() > 0 {
@@ -29,7 +29,7 @@ func TestFaultRun_CustomBinarySkipsClockScenarios(t *testing.T) {
 	f.customBinary, f.config.Binary = true, "./other"
 	rest, skipped := f.skipUnsupported(all)
 	for _, s := range all {
-		runs := slices.ContainsFunc(rest, func(r runner.Scenario) bool { return r.Name == s.Name })
+		runs := slices.ContainsFunc(rest, func(r jepsenlite.Scenario) bool { return r.Name == s.Name })
 		cannot := slices.ContainsFunc(skipped, func(r runResult) bool { return r.Scenario == s.Name && r.Verdict == verdictUnavailable })
 		if stderr := bytes.Contains(stderr.Bytes(), []byte(s.Name+": "+verdictUnavailable)); runs == s.Clocks() || cannot != s.Clocks() || stderr != s.Clocks() {
 			t.Errorf("%s: uses clocks %t, runs %t, skipped %t, reported %t; want it skipped and reported only if it uses clocks", s.Name, s.Clocks(), runs, cannot, stderr)
@@ -78,7 +78,7 @@ func TestFaultRun_LowDiskRemovesPassedRuns(t *testing.T) {
 func TestFaultRun_ForwardsBinaryFlagOnlyIfSet(t *testing.T) {
 	for _, other := range []bool{false, true} {
 		f := runCmd{App: &cli.App{}, customBinary: other}
-		if got := slices.Contains(f.arguments(runner.Config{Binary: "./berth"}), "--binary"); got != other {
+		if got := slices.Contains(f.arguments(jepsenlite.Config{Binary: "./berth"}), "--binary"); got != other {
 			t.Errorf("--binary set: %t, forwarded: %t; want the same", other, got)
 		}
 	}

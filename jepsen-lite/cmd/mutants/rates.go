@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/berth/berth/internal/scratch"
-	"github.com/berth/berth/jepsen-lite/check"
+	"github.com/berth/berth/jepsen-lite/internal/check"
 	"github.com/berth/berth/jepsen-lite/internal/faultrun"
 	"github.com/berth/berth/jepsen-lite/internal/mutants"
 )

@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/berth/berth/jepsen-lite/check"
+	"github.com/berth/berth/jepsen-lite/internal/check"
 	"github.com/berth/berth/jepsen-lite/internal/faultrun"
 )
 

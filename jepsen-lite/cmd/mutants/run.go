@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/check"
+	"github.com/berth/berth/jepsen-lite/internal/check"
 	"github.com/berth/berth/jepsen-lite/internal/mutants"
-	"github.com/berth/berth/jepsen-lite/runner"
+	"github.com/berth/berth/jepsen-lite/internal/runner"
 )
 
 // runScenario runs a mutant's scenario on real processes until the mutant is detected. An aborted

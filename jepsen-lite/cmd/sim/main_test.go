@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/scratch"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
+	"github.com/berth/berth/jepsen-lite/internal/replay"
 	"github.com/berth/berth/jepsen-lite/internal/sim"
-	"github.com/berth/berth/jepsen-lite/replay"
 )
 
 // A seed that is killed or runs out of space has not failed. It is not shrunk, and the error names
@@ -52,7 +52,7 @@ func TestRunAll_MissingResource(t *testing.T) {
 // A failing seed leaves one run directory, not one for each shrinking attempt.
 func TestRunAll_SavesFailingSeedOnce(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	golden, err := filepath.Abs(filepath.Join("..", "..", "history", "testdata", fmt.Sprintf("history-%d.jsonl", history.Format)))
+	golden, err := filepath.Abs(filepath.Join("..", "..", "internal", "history", "testdata", fmt.Sprintf("history-%d.jsonl", history.Format)))
 	if err != nil {
 		t.Fatal(err)
 	}

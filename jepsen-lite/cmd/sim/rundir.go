@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/check"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/judge"
+	"github.com/berth/berth/jepsen-lite/internal/rundir"
 	"github.com/berth/berth/jepsen-lite/internal/sim"
-	"github.com/berth/berth/jepsen-lite/judge"
-	"github.com/berth/berth/jepsen-lite/rundir"
 )
 
 // saveFailure creates a run directory for a failed seed, and returns a line that names its report.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

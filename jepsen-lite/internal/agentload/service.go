@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/jepsen-lite/history"
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/history"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 )
 
 // The values of the agent's flags. Each agent needs its own network namespace.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/berth/berth/internal/faulttable"
 	"github.com/berth/berth/internal/testing/testseed"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 func write(begin, end int64, number, status int) Request {

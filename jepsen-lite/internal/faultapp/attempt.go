@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/internal/appcheck"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
-	"github.com/berth/berth/jepsen-lite/rundir"
+	"github.com/berth/berth/jepsen-lite/internal/rundir"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/internal/appcheck"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 func TestObserve_RecordsARepeatedValueUnlessTheControlHasOne(t *testing.T) {

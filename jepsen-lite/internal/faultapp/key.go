@@ -17,8 +17,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/internal/appcheck"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
 )
 

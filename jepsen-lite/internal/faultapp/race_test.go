@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/internal/faulttable"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 func TestCountRaces_DecidesOnlyWhenTheVerdictIsKnown(t *testing.T) {

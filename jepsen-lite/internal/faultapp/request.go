@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/internal/appcheck"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 const (

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/internal/appcheck"
-	"github.com/berth/berth/jepsen-lite/judge"
-	"github.com/berth/berth/jepsen-lite/rundir"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/history"
+	"github.com/berth/berth/jepsen-lite/internal/judge"
+	"github.com/berth/berth/jepsen-lite/internal/rundir"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/faulttable"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 func TestNoteUnreached_JoinsTheCellsOfOneReason(t *testing.T) {

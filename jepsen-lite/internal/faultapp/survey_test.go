@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/internal/faulttable"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 	"github.com/berth/berth/jepsen-lite/internal/holdproxy"
 )
 

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/child"
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/rundir"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/rundir"
 )
 
 // Two of the verdicts of a run.

@@ -6,9 +6,9 @@ func wakeMutants() []Mutant {
 	list := []Mutant{
 		{
 			Name: "deadline-before-alarm", About: "an application stores a deadline before it sets the alarm",
-			Package: "jepsen-lite/workload", Test: "TestTimers_CrashAfterWrite",
+			Package: "jepsen-lite/internal/workload", Test: "TestTimers_CrashAfterWrite",
 			patches: []patch{{
-				"jepsen-lite/workload/timers.go", "	if err := a.WakeBy(",
+				"jepsen-lite/internal/workload/timers.go", "	if err := a.WakeBy(",
 				"	_ = h.state.Set(ctx, a, uint64(deadline.UnixMilli()))\n	if err := a.WakeBy(",
 			}},
 		},

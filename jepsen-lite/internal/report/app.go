@@ -3,9 +3,9 @@ package report
 import (
 	"fmt"
 
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/internal/appcheck"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // appView is the data for the page of berth fault app. It has no timeline, because each experiment

@@ -4,13 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // The stored history has every field of its format, so this test also fails if one is renamed.
 func TestWrite_App(t *testing.T) {
-	h, err := history.Open("../../history/testdata/history-12.jsonl")
+	h, err := history.Open("../history/testdata/history-12.jsonl")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func TestWrite_App(t *testing.T) {
 }
 
 func TestWrite_AppOpensWithTheFailure(t *testing.T) {
-	h, err := history.Open("../../history/testdata/history-12.jsonl")
+	h, err := history.Open("../history/testdata/history-12.jsonl")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/berth/berth/jepsen-lite/check"
+	"github.com/berth/berth/jepsen-lite/internal/check"
 )
 
 // checker is a row in the list of checkers.

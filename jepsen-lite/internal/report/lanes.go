@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // group is a titled set of rows in the timeline.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // buckets is the number of time intervals in a plot.

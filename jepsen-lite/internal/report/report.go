@@ -16,9 +16,9 @@ import (
 	"html/template"
 	"io"
 
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/internal/appcheck"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // Limits on the size of a page.

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/checktest"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/checktest"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // pageOf generates a history, applies change, and returns its report and results.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // addSubjectLanes adds lanes for the servers, other processes and streams that a violation

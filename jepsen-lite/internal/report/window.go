@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // failure is a violation, with the window of the history that shows it.

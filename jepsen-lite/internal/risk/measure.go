@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // Measure returns the exposure of each fault that has a goal, in the order of their starts. A fault

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 const second = int64(time.Second)

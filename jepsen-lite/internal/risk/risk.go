@@ -10,8 +10,8 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
-	"github.com/berth/berth/jepsen-lite/history"
-	"github.com/berth/berth/jepsen-lite/nemesis"
+	"github.com/berth/berth/jepsen-lite/internal/history"
+	"github.com/berth/berth/jepsen-lite/internal/nemesis"
 )
 
 const (

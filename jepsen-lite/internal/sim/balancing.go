@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/internal/balancing"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // balancedKinds returns the kinds that a seed places with the strategy balanced, and rebalances by

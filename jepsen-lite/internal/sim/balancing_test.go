@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // A member crashes and returns empty, and the leader changes. The run ends only once that member

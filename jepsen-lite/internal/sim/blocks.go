@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/history"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 )
 
 // addBlocks adds temporary blocks of members and identities after time from, in one plan out of

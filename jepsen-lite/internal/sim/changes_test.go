@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // Two servers are replaced concurrently under load. Their replacements have the whole state and

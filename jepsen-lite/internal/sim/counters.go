@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 )
 
 // hasCounters reports whether a seed runs the counters. The modulus is coprime to the numbers of

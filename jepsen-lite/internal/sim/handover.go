@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 	"github.com/berth/berth/lookupclient"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // journal records the history of a run, and hashes its events and messages into a trace.

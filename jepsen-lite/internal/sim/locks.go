@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/history"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )

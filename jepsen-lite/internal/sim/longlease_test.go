@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/testing/testseed"
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // After a seed's own faults, all servers are down for half a lease. A member is then partitioned for

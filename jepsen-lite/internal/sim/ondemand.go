@@ -3,7 +3,7 @@ package sim
 import (
 	"context"
 
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 )
 
 // activateOnDemand makes the current incarnation of the caller's member activate identities by

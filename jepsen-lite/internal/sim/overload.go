@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 )
 
 const (

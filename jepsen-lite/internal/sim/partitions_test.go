@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/testing/testseed"
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/judge"
-	"github.com/berth/berth/jepsen-lite/rundir"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/judge"
+	"github.com/berth/berth/jepsen-lite/internal/rundir"
 )
 
 var partitionsStore = flag.String("partitions", "", "run TestPartitions, and create its run directory in this one")

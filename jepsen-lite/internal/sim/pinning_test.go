@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 )
 
 // Members place identities on themselves while one of them crashes, and the leader changes.

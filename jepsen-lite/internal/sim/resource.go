@@ -5,7 +5,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 	"github.com/berth/berth/lookupclient"
 )
 

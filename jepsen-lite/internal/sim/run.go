@@ -16,11 +16,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/berth/berth/jepsen-lite/check"
-	"github.com/berth/berth/jepsen-lite/history"
-	"github.com/berth/berth/jepsen-lite/judge"
-	"github.com/berth/berth/jepsen-lite/replay"
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/check"
+	"github.com/berth/berth/jepsen-lite/internal/history"
+	"github.com/berth/berth/jepsen-lite/internal/judge"
+	"github.com/berth/berth/jepsen-lite/internal/replay"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"

@@ -14,8 +14,8 @@ import (
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/internal/testing/testseed"
 	"github.com/berth/berth/internal/underrace"
-	"github.com/berth/berth/jepsen-lite/history"
-	"github.com/berth/berth/jepsen-lite/replay"
+	"github.com/berth/berth/jepsen-lite/internal/history"
+	"github.com/berth/berth/jepsen-lite/internal/replay"
 	"github.com/berth/berth/placement"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 )
 
 // placeTimers places timers until the faults have ended, and at least one timer has a deadline.

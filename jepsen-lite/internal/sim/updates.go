@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 )
 
 // addRollingUpdate adds a graceful restart of each member and then each server after time from, in

@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/internal/history"
 	"github.com/berth/berth/jepsen-lite/internal/incident"
-	"github.com/berth/berth/jepsen-lite/replay"
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/replay"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"

@@ -15,7 +15,7 @@ import (
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/internal/risk"
-	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/jepsen-lite/internal/workload"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
