@@ -5,14 +5,15 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/runner"
 )
 
 // hostedJobs is what the jobs and messages of all activations of one member share. It is safe for concurrent
 // use.
 type hostedJobs struct {
 	table   *activationTable
-	runner  *jobs.Runner
+	runner  *runner.Runner
 	canSend bool // a service.Service runs the member, and delivers its messages
 }
 
@@ -25,16 +26,16 @@ func newHostedJobs(t *activationTable) *hostedJobs {
 	x := &hostedJobs{table: t, canSend: deliver != nil}
 	if !x.canSend {
 		// This member cannot send, but a row that it loads may contain messages that another process has stored.
-		deliver = func(context.Context, jobs.Delivery) (jobs.Ack, error) { return jobs.Ack{}, ErrNoService }
+		deliver = func(context.Context, jobrow.Delivery) (jobrow.Ack, error) { return jobrow.Ack{}, ErrNoService }
 	}
-	x.runner = jobs.NewRunner(jobs.Config{Deliver: deliver, Observe: x.observe, TracerProvider: t.host.client.tracerProvider})
+	x.runner = runner.NewRunner(runner.Config{Deliver: deliver, Observe: x.observe, TracerProvider: t.host.client.tracerProvider})
 	return x
 }
 
 // observe counts an attempt to run a job or to deliver a message, and logs the attempt if it has failed. Many
 // identities can fail for the same reason, so the log gets only an occasional example for each kind and job
 // name.
-func (x *hostedJobs) observe(a jobs.Attempt) {
+func (x *hostedJobs) observe(a runner.Attempt) {
 	x.table.kinds[a.Identity.Kind].metrics.attempted(a)
 	if a.Err == nil {
 		return
@@ -58,7 +59,7 @@ func (x *hostedJobs) observe(a jobs.Attempt) {
 
 // jobRunner returns the runner of all the member's jobs, or nil if no kind has jobs. stopTime is the longest
 // time that a graceful stop gives to the jobs of any kind.
-func (t *activationTable) jobRunner() (_ *jobs.Runner, stopTime time.Duration) {
+func (t *activationTable) jobRunner() (_ *runner.Runner, stopTime time.Duration) {
 	if t.host.jobs == nil {
 		return nil, 0
 	}
@@ -72,7 +73,7 @@ func (t *activationTable) jobRunner() (_ *jobs.Runner, stopTime time.Duration) {
 
 // newQueue returns the queue that starts the jobs and messages of the activation's row, until the activation
 // ends. It returns nil if the activation has no member.
-func (h stateHost) newQueue(row jobs.Row) *jobs.Queue {
+func (h stateHost) newQueue(row runner.Row) *runner.Queue {
 	a := h.a
 	if !a.hasMember() {
 		return nil
@@ -85,9 +86,9 @@ func (h stateHost) newQueue(row jobs.Row) *jobs.Queue {
 	return queue
 }
 
-// hostedKey implements [jobs.Key]. The State provides the methods for the row, and the activation the others.
+// hostedKey implements [runner.Key]. The State provides the methods for the row, and the activation the others.
 type hostedKey struct {
-	jobs.Row
+	runner.Row
 	a *Activation
 }
 
@@ -98,15 +99,15 @@ func (k hostedKey) Hold(ctx context.Context, isDelivery bool, work func(ctx cont
 func (k hostedKey) Move(wakeAt time.Time) { privateActivation{k.a}.MoveForJob(wakeAt) }
 
 // Receive stores a delivery of messages. The caller must be a handler of the activation.
-func (p privateActivation) Receive(ctx context.Context, d jobs.Delivery) (jobs.Ack, error) {
+func (p privateActivation) Receive(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) {
 	a := p.a
 	if !a.kind.hasJobs() {
-		return jobs.Ack{}, fmt.Errorf("in the receiver's release, kind %s has no messages", a.Identity.Kind)
+		return jobrow.Ack{}, fmt.Errorf("in the receiver's release, kind %s has no messages", a.Identity.Kind)
 	}
 	defer p.BeginStoredWork()()
 	ack, err := a.cell.receive(ctx, d)
 	if err == nil && ack.WaitsForReceiver() {
-		a.host().warnings.callbackFailed(jobs.WaitSummary, a.Identity, fmt.Errorf("from %s: %s", d.From, ack.Failure))
+		a.host().warnings.callbackFailed(jobrow.WaitSummary, a.Identity, fmt.Errorf("from %s: %s", d.From, ack.Failure))
 	}
 	return ack, err
 }

@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/runner"
 )
 
 // kindMetrics records the metrics of one kind on one member. A nil *kindMetrics records nothing.
@@ -54,7 +54,7 @@ func (t *activationTable) createMetrics() error {
 	if t.host.jobs != nil {
 		var err error
 		shared.jobs, err = b.meter.Float64Histogram("berth.member.job.duration", metric.WithUnit("s"),
-			metric.WithExplicitBucketBoundaries(jobs.DurationBuckets()...),
+			metric.WithExplicitBucketBoundaries(runner.DurationBuckets()...),
 			metric.WithDescription("Duration of the attempts of jobs, including the write of the result. Attributes: kind, name."))
 		b.err = errors.Join(b.err, err, t.observeBacklogs(b.meter, shared.member))
 	}
@@ -120,7 +120,7 @@ func (k *kindMetrics) stopped(a *Activation) {
 }
 
 // attempted records the end of an attempt of a job or a message.
-func (k *kindMetrics) attempted(a jobs.Attempt) {
+func (k *kindMetrics) attempted(a runner.Attempt) {
 	if k != nil {
 		name, result := attribute.String("name", a.Name), attribute.String("result", string(a.Result))
 		k.attempts.Add(context.Background(), 1, withAttributes(k.kind, name, result))

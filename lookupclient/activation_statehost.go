@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
 )
 
@@ -94,7 +94,7 @@ func (h stateHost) setAlarm(ctx context.Context, at time.Time) error {
 		_, err := a.setAlarm(h.writeLifetime(ctx), at)
 		return err
 	}
-	if soonMs := jobs.AlarmTime(0).UnixMilli(); a.hasMember() && !a.alarmBound.Covers(soonMs) {
+	if soonMs := jobrow.AlarmTime(0).UnixMilli(); a.hasMember() && !a.alarmBound.Covers(soonMs) {
 		a.kind.table.alarms.request(a, soonMs, 0)
 	}
 	return nil

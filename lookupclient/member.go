@@ -12,7 +12,7 @@ import (
 
 	"github.com/berth/berth/internal/bootclock"
 	"github.com/berth/berth/internal/busiest"
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/runner"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
@@ -96,8 +96,8 @@ type MemberConfig struct {
 	// Now replaces [BootClock] in tests. It returns the time since an arbitrary fixed point.
 	Now func() time.Duration
 
-	deliver    jobs.Deliver // nil unless a service.Service runs the member
-	linkedJobs *linkedJobs  // nil unless the agent runs the member
+	deliver    runner.Deliver // nil unless a service.Service runs the member
+	linkedJobs *linkedJobs    // nil unless the agent runs the member
 }
 
 func (c *MemberConfig) description() placement.Member {

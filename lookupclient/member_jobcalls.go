@@ -7,9 +7,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/berth/berth/internal/jobcalls"
-	"github.com/berth/berth/internal/jobs"
-	"github.com/berth/berth/internal/sweep"
+	"github.com/berth/berth/internal/keywork/jobcalls"
+	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/runner"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
@@ -19,14 +20,14 @@ import (
 // linkedJobs is what the agent provides in place of a Go State, because its jobs are in another process.
 type linkedJobs struct {
 	table  jobcalls.Table
-	runner *jobs.Runner
+	runner *runner.Runner
 	load   func(context.Context, *Activation) error
 }
 
 // SetLinkedJobs makes the member serve the calls of berth job for all its kinds, from the agent's table and runner. load
 // must make that runner know the entries of an activation.
 func (p privateMemberConfig) SetLinkedJobs(
-	table jobcalls.Table, runner *jobs.Runner, load func(context.Context, *Activation) error,
+	table jobcalls.Table, runner *runner.Runner, load func(context.Context, *Activation) error,
 ) {
 	p.c.linkedJobs = &linkedJobs{table, runner, load}
 }
@@ -57,7 +58,7 @@ func (m *Member) newJobHost() *jobcalls.Host {
 			}
 			return work(subscribed)
 		})
-		if err == nil || errors.Is(err, jobs.ErrMayBeDropped) {
+		if err == nil || errors.Is(err, runner.ErrMayBeDropped) {
 			return err
 		}
 		if isStopping || errors.Is(err, ErrGone) {
@@ -80,16 +81,16 @@ func (l *memberLoop) handleJobCall(call *apiv1.JobCall) {
 // storedTables implements [jobcalls.Table] with the States of package sqlstate.
 type storedTables struct{ m *Member }
 
-func (t storedTables) Headers(ctx context.Context, kind, after string) (jobs.HeaderPage, error) {
+func (t storedTables) Headers(ctx context.Context, kind, after string) (jobrow.HeaderPage, error) {
 	table := new(t.m.config.Kinds[kind]).sweptTable()
 	if table == nil {
-		return jobs.HeaderPage{}, jobcalls.ErrUnsupported
+		return jobrow.HeaderPage{}, jobcalls.ErrUnsupported
 	}
 	rows, next, err := table.Scan(ctx, kind, after)
-	page := jobs.HeaderPage{Rows: len(rows), Next: next}
+	page := jobrow.HeaderPage{Rows: len(rows), Next: next}
 	for _, row := range rows {
 		if row.Header != "" {
-			page.Headers = append(page.Headers, jobs.StoredHeader{Key: row.Key, Text: row.Header})
+			page.Headers = append(page.Headers, jobrow.StoredHeader{Key: row.Key, Text: row.Header})
 		}
 	}
 	return page, err

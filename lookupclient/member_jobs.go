@@ -3,7 +3,7 @@ package lookupclient
 import (
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/runner"
 	"github.com/berth/berth/internal/private"
 )
 
@@ -33,7 +33,7 @@ func (p privateMemberConfig) JobStopTimeout() (longest time.Duration) {
 }
 
 // SetDeliver lets the member send messages through deliver.
-func (p privateMemberConfig) SetDeliver(deliver jobs.Deliver) { p.c.deliver = deliver }
+func (p privateMemberConfig) SetDeliver(deliver runner.Deliver) { p.c.deliver = deliver }
 
 func (k *Kind) hasJobs() bool { return k.state != nil && k.state.hasJobs() }
 

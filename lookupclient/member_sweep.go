@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
-	"github.com/berth/berth/internal/sweep"
+	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/placement"
@@ -89,7 +89,7 @@ func (p *sweptPage) scan(ctx context.Context) (sweep.Page, error) {
 	}
 	page := sweep.Page{Rows: len(rows), Next: next}
 	for _, row := range rows {
-		h, err := jobs.ParseHeader(row.Header)
+		h, err := jobrow.ParseHeader(row.Header)
 		if err == nil && h.HasEntries() {
 			p.jobsAt[row.Key] = h.EarliestMs()
 		}
@@ -140,7 +140,7 @@ func (p *sweptPage) wake(ctx context.Context, key string) error {
 // alarm, setAlarm makes no call to the cluster.
 func (p *sweptPage) setAlarm(ctx context.Context, a *Activation) error {
 	if jobsAt, hasJobs := p.jobsAt[a.Identity.Key]; hasJobs {
-		if err := a.WakeBy(ctx, jobs.AlarmTime(jobsAt)); err != nil {
+		if err := a.WakeBy(ctx, jobrow.AlarmTime(jobsAt)); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 // Batch is like [State.Update], but shares one write with the other requests that call it. Use it for
@@ -44,7 +44,7 @@ import (
 // A batch ends with [Kind.MaxQueued] changes, or once their copies of the value take 32 MiB. A change
 // that has not run within [Kind.QueueTimeout] fails with ErrNotWritten.
 func (s *State[T]) Batch(ctx context.Context, a *Activation, change func(v *T) error) (T, error) {
-	return s.batch(ctx, a, func(v *T, h *jobs.Header) (*jobs.Header, error) { return h, change(v) })
+	return s.batch(ctx, a, func(v *T, h *jobrow.Header) (*jobrow.Header, error) { return h, change(v) })
 }
 
 func (s *State[T]) batch(ctx context.Context, a *Activation, change rowEdit[T]) (T, error) {
@@ -98,7 +98,7 @@ type batchedChange[T any] struct {
 
 	done     chan struct{} // closed when the fields below are final
 	value    T
-	header   *jobs.Header // after the change
+	header   *jobrow.Header // after the change
 	err      error
 	panicked any
 }

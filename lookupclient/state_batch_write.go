@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
 )
 
@@ -113,7 +113,7 @@ func (b *batch[T]) latest() (v T, _ error) {
 }
 
 // latestHeader returns the header for the next change.
-func (b *batch[T]) latestHeader() *jobs.Header {
+func (b *batch[T]) latestHeader() *jobrow.Header {
 	if b.last != nil {
 		return b.last.header
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
 	"github.com/berth/berth/placement"
 )
@@ -23,7 +23,7 @@ func (s *State[T]) Delete(ctx context.Context, a *Activation) error {
 	if err != nil {
 		return err
 	}
-	_, err = s.replace(ctx, a, true, func(current T, h *jobs.Header) (T, *jobs.Header, error) {
+	_, err = s.replace(ctx, a, true, func(current T, h *jobrow.Header) (T, *jobrow.Header, error) {
 		return cell.delete(current), h.WithoutJobs(), nil
 	})
 	return err

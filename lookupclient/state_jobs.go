@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/placement"
 )
 
 // This file has the public API of jobs and messages. state_jobs_row.go stores them, state_jobs_run.go runs a
-// job, and state_jobs_receive.go applies a message. Package internal/jobs decides when each of those happens.
+// job, and state_jobs_receive.go applies a message. Package runner decides when each of those happens.
 
 // ErrJobCanceled means that [Job.Update] has changed nothing, because the job was canceled, replaced or
 // deleted, or because its attempt has ended. The job's handler should return.
@@ -36,8 +36,8 @@ func (s *State[T]) Change(ctx context.Context, a *Activation, change Change[T]) 
 		var zero T
 		return zero, err
 	}
-	traced := inTrace(jobs.TraceParent(ctx), change)
-	return s.batch(ctx, a, func(v *T, h *jobs.Header) (*jobs.Header, error) { return cell.applyChange(v, h, traced) })
+	traced := inTrace(jobrow.TraceParent(ctx), change)
+	return s.batch(ctx, a, func(v *T, h *jobrow.Header) (*jobrow.Header, error) { return cell.applyChange(v, h, traced) })
 }
 
 // inTrace returns a change whose jobs and messages continue a trace. traceParent is empty if there is none.
@@ -52,7 +52,7 @@ func inTrace[T any](traceParent string, change Change[T]) Change[T] {
 }
 
 // applyChange calls change for v, and returns h with the jobs and messages that change has added or removed.
-func (c *stateCell[T]) applyChange(v *T, h *jobs.Header, change Change[T]) (*jobs.Header, error) {
+func (c *stateCell[T]) applyChange(v *T, h *jobrow.Header, change Change[T]) (*jobrow.Header, error) {
 	key := &Key{activation: c.activation, handlers: c.state.handlers, canSend: c.kind.canSend, header: h}
 	key.reset = func() { *v = c.delete(*v) }
 	defer key.isClosed.Store(true)
@@ -137,11 +137,11 @@ func HandleJobWith[T, A any](
 ) {
 	s.EnableJobs()
 	s.handlers.checkNew("job", name, handle == nil, s.handlers.jobs[name] != nil)
-	if err := jobs.Policy(policy).Validate(); err != nil && s.handlers.err == nil {
+	if err := jobrow.Policy(policy).Validate(); err != nil && s.handlers.err == nil {
 		s.handlers.err = fmt.Errorf("job %q: %w", name, err)
 	}
 	s.handlers.jobs[name] = &jobHandler{
-		policy: jobs.Policy(policy),
+		policy: jobrow.Policy(policy),
 		checkArgs: func(text json.RawMessage) error {
 			_, err := decodeArgs[A](text)
 			return err
@@ -151,7 +151,7 @@ func HandleJobWith[T, A any](
 			if err != nil {
 				return nil, err
 			}
-			token := jobs.IdempotencyKey(j.Token)
+			token := jobrow.IdempotencyKey(j.Token)
 			return handle(ctx, &Job[T, A]{Key: j.Key, Value: j.Value, Args: args, Token: token, Attempt: j.Attempt, update: j.update})
 		},
 	}
@@ -164,7 +164,7 @@ func HandleJobWith[T, A any](
 // The error has the text of err, which may be nil, and it may be wrapped. The handler of a message cannot choose
 // its delay.
 func RetryAfter(delay time.Duration, err error) error {
-	return &jobs.RetryError{After: delay, Err: err}
+	return &jobrow.RetryError{After: delay, Err: err}
 }
 
 // HandleMessage registers the handler for the messages that the State's keys receive under a name. handle
@@ -212,7 +212,7 @@ type jobHandlers struct {
 }
 
 type jobHandler struct {
-	policy    jobs.Policy
+	policy    jobrow.Policy
 	checkArgs func(json.RawMessage) error
 	run       any // a jobFunc
 }

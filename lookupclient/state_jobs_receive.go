@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
 )
 
-// This file applies the messages that a key receives. [jobs.Header.Receive] decides which of them are new.
+// This file applies the messages that a key receives. [jobrow.Header.Receive] decides which of them are new.
 
 // errNothingApplied ends the change of a delivery that needs no write.
 var errNothingApplied = errors.New("the delivery has applied no message")
@@ -20,10 +20,10 @@ var errNothingApplied = errors.New("the delivery has applied no message")
 //
 // A delivery that applies nothing writes nothing, so its ack may come from an owner that has been replaced.
 // docs/internals/jobs.md explains why that is safe.
-func (c *stateCell[T]) receive(ctx context.Context, d jobs.Delivery) (ack jobs.Ack, err error) {
-	_, err = c.state.batch(ctx, c.activation, func(v *T, h *jobs.Header) (*jobs.Header, error) {
+func (c *stateCell[T]) receive(ctx context.Context, d jobrow.Delivery) (ack jobrow.Ack, err error) {
+	_, err = c.state.batch(ctx, c.activation, func(v *T, h *jobrow.Header) (*jobrow.Header, error) {
 		isChanged := d.IsForget
-		h, ack = h.Receive(d, func(h *jobs.Header, message jobs.Entry) (*jobs.Header, error) {
+		h, ack = h.Receive(d, func(h *jobrow.Header, message jobrow.Entry) (*jobrow.Header, error) {
 			after, next, err := c.jobs.applyMessage(*v, h, d, message)
 			if err == nil {
 				*v, isChanged = after, true
@@ -47,7 +47,7 @@ func (c *stateCell[T]) receive(ctx context.Context, d jobs.Delivery) (ack jobs.A
 
 // applyMessage returns the value and the header after one message. It changes a copy of the value, because
 // the earlier messages of the delivery are stored even if this message fails halfway.
-func (j *keyJobs[T]) applyMessage(before T, h *jobs.Header, d jobs.Delivery, message jobs.Entry) (v T, _ *jobs.Header, _ error) {
+func (j *keyJobs[T]) applyMessage(before T, h *jobrow.Header, d jobrow.Delivery, message jobrow.Entry) (v T, _ *jobrow.Header, _ error) {
 	state := j.cell.state
 	handle, isKnown := state.handlers.messages[message.Name].(messageFunc[T])
 	if !isKnown {
@@ -56,7 +56,7 @@ func (j *keyJobs[T]) applyMessage(before T, h *jobs.Header, d jobs.Delivery, mes
 	v = deepcopy.Of(before)
 	h, err := j.applyJobChange(&v, h, func(v *T, key *Key) error {
 		key.traceParent = message.TraceParent
-		return handle(v, key, Message[json.RawMessage]{From: jobs.IdentityOf(d.From), Args: message.Args})
+		return handle(v, key, Message[json.RawMessage]{From: jobrow.IdentityOf(d.From), Args: message.Args})
 	})
 	if err != nil {
 		return v, h, err

@@ -6,7 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/runner"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 )
 
@@ -23,18 +24,18 @@ import (
 //
 // The cluster has a limited number of alarms, so a key without entries gives its alarm up: see giveUpAlarm.
 
-// keyJobs is the part of a stateCell that only a State with jobs has. It implements [jobs.Row].
+// keyJobs is the part of a stateCell that only a State with jobs has. It implements [runner.Row].
 type keyJobs[T any] struct {
 	cell    *stateCell[T]
 	binding *jobhook.Binding // the row that has the header
-	stored  atomic.Pointer[jobs.Header]
-	queue   *jobs.Queue // nil until there is an entry; the load or a write sets it, before any job runs
+	stored  atomic.Pointer[jobrow.Header]
+	queue   *runner.Queue // nil until there is an entry; the load or a write sets it, before any job runs
 
 	isWritten bool // a write of this activation has succeeded; only changes and writes use it
 }
 
 // storedHeader returns the header of the last load or successful write, or nil for a State without jobs.
-func (c *stateCell[T]) storedHeader() *jobs.Header {
+func (c *stateCell[T]) storedHeader() *jobrow.Header {
 	if c.jobs == nil {
 		return nil
 	}
@@ -52,22 +53,22 @@ func (c *stateCell[T]) loadJobs(claim *jobhook.Call) error {
 	if !c.kind.mayLoadJobs {
 		return fmt.Errorf("%w: register the jobs and messages of kind %s before the member joins", ErrInvalid, a.Identity.Kind)
 	}
-	h, err := jobs.ParseHeader(text)
+	h, err := jobrow.ParseHeader(text)
 	if err != nil {
 		return fmt.Errorf("load %v: %w", a.Identity, err)
 	}
 	c.jobs = &keyJobs[T]{cell: c, binding: binding}
-	c.jobs.record(h, new(jobs.Header).ChangeTo(h).Report)
+	c.jobs.record(h, new(jobrow.Header).ChangeTo(h).Report)
 	return nil
 }
 
 // prepareWrite sets the alarm that the next header needs, and so must precede its write. It returns the
 // function to call once that header is stored.
-func (j *keyJobs[T]) prepareWrite(ctx context.Context, next *jobs.Header) (onStored func(), _ error) {
+func (j *keyJobs[T]) prepareWrite(ctx context.Context, next *jobrow.Header) (onStored func(), _ error) {
 	previous := j.stored.Load()
 	change := previous.ChangeTo(next)
 	if change.AlarmMs != 0 {
-		if err := j.cell.host.setAlarm(ctx, jobs.AlarmTime(change.AlarmMs)); err != nil {
+		if err := j.cell.host.setAlarm(ctx, jobrow.AlarmTime(change.AlarmMs)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrNotWritten, err)
 		}
 	}
@@ -83,17 +84,17 @@ func (j *keyJobs[T]) prepareWrite(ctx context.Context, next *jobs.Header) (onSto
 //
 // The alarm's call then ends the alarm by rule 2, or postpones it to a new entry or the application's deadline.
 // So nothing can be lost. A job that was due has such an alarm already, and costs no call to the cluster.
-func (j *keyJobs[T]) giveUpAlarm(ctx context.Context, obsolete *jobs.Header) {
+func (j *keyJobs[T]) giveUpAlarm(ctx context.Context, obsolete *jobrow.Header) {
 	if j.stored.Load().HasEntries() || !obsolete.HasEntries() {
 		return
 	}
-	if isDistant := obsolete.EarliestMs() > jobs.AlarmTime(0).UnixMilli(); isDistant {
+	if isDistant := obsolete.EarliestMs() > jobrow.AlarmTime(0).UnixMilli(); isDistant {
 		_ = j.cell.host.setAlarm(ctx, time.Time{}) // it does not wait, and so cannot fail
 	}
 }
 
 // record makes h the stored header, and reports its difference from the previous header to the runner.
-func (j *keyJobs[T]) record(h *jobs.Header, report jobs.Report) {
+func (j *keyJobs[T]) record(h *jobrow.Header, report jobrow.Report) {
 	j.stored.Store(h.AsStored())
 	if isUnchanged := len(report.Put) == 0 && len(report.Removed) == 0; isUnchanged {
 		return
@@ -116,20 +117,20 @@ func (c *stateCell[T]) jobsAlarm() (time.Time, error) {
 	case !h.HasEntries():
 		return time.Time{}, nil
 	}
-	return jobs.AlarmTime(h.EarliestMs()), nil
+	return jobrow.AlarmTime(h.EarliestMs()), nil
 }
 
-// HasJob implements [jobs.Row].
+// HasJob implements [runner.Row].
 func (j *keyJobs[T]) HasJob(name string) bool { return j.cell.state.handlers.job(name) != nil }
 
-// Policy implements [jobs.Row].
-func (j *keyJobs[T]) Policy(_ context.Context, name string) (jobs.Policy, error) {
+// Policy implements [runner.Row].
+func (j *keyJobs[T]) Policy(_ context.Context, name string) (jobrow.Policy, error) {
 	return j.cell.state.handlers.job(name).policy, nil
 }
 
-// Amend implements [jobs.Row].
-func (j *keyJobs[T]) Amend(ctx context.Context, amendments []jobs.Amendment) error {
-	_, err := j.store(ctx, func(_ *T, h *jobs.Header) (*jobs.Header, error) { return h.Amended(amendments), nil })
+// Amend implements [runner.Row].
+func (j *keyJobs[T]) Amend(ctx context.Context, amendments []jobrow.Amendment) error {
+	_, err := j.store(ctx, func(_ *T, h *jobrow.Header) (*jobrow.Header, error) { return h.Amended(amendments), nil })
 	return err
 }
 

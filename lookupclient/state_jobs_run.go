@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
 )
 
@@ -17,7 +17,7 @@ import (
 
 var errJobNoReturn = errors.New("the job's handler has ended its goroutine")
 
-// Run implements [jobs.Row].
+// Run implements [runner.Row].
 func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err error) {
 	ctx, end := context.WithCancelCause(ctx)
 	// The handler may leave a goroutine behind, which must not change the value after this attempt.
@@ -38,7 +38,7 @@ func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err er
 	// If the result could not be stored, the next attempt need not repeat the handler's work, which may be costly.
 	// Even a result that is too large may fit then, once a request has made room. But a change may refuse its result
 	// because that is outdated, and only the handler can compute a new one.
-	switch isOwnFailure := errors.As(err, new(*jobs.HandlerError)); {
+	switch isOwnFailure := errors.As(err, new(*jobrow.HandlerError)); {
 	case err == nil || isRefused:
 		kept.remove(token)
 	case !isKept || !isOwnFailure:
@@ -50,7 +50,7 @@ func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err er
 // awaitHandler calls a job's handler on a new goroutine, and returns its result. Once ctx is done,
 // awaitHandler returns without the handler, because a handler that ignores ctx would otherwise delay the
 // key's move.
-func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *jobs.Entry, attempt int) (Change[T], error) {
+func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *jobrow.Entry, attempt int) (Change[T], error) {
 	a := j.cell.activation
 	value, err := j.cell.state.Get(a)
 	if err != nil {
@@ -70,7 +70,7 @@ func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *jobs.Entry, attemp
 	var result Change[T]
 	returned := make(chan error, 1)
 	go func() {
-		var err error = &jobs.HandlerError{Err: errJobNoReturn}
+		var err error = &jobrow.HandlerError{Err: errJobNoReturn}
 		defer func() { returned <- err }()
 		err = j.callJobCode(func() (err error) {
 			result, err = handle(ctx, job)
@@ -95,16 +95,16 @@ func (j *keyJobs[T]) updateFor(ctx, attempt context.Context, token string, chang
 	if attempt.Err() != nil {
 		return zero, ErrJobCanceled
 	}
-	v, err := j.store(ctx, func(v *T, h *jobs.Header) (next *jobs.Header, err error) {
+	v, err := j.store(ctx, func(v *T, h *jobrow.Header) (next *jobrow.Header, err error) {
 		if h.Find(token) == nil || attempt.Err() != nil {
 			return nil, ErrJobCanceled
 		}
-		return j.applyJobChange(v, h, inTrace(jobs.TraceParent(attempt), change))
+		return j.applyJobChange(v, h, inTrace(jobrow.TraceParent(attempt), change))
 	})
 	if err == nil {
-		j.queue.Report(jobs.Report{Updated: token})
+		j.queue.Report(jobrow.Report{Updated: token})
 	}
-	if failure, ok := errors.AsType[*jobs.HandlerError](err); ok {
+	if failure, ok := errors.AsType[*jobrow.HandlerError](err); ok {
 		return zero, failure.Err
 	}
 	// The job gets a copy, because it uses the value concurrently with the key's turns.
@@ -121,7 +121,7 @@ var errTokenGone = errors.New("the row lacks the job's token")
 // decide whether the result still counts. Instead, commitResult looks for the job's token inside the change.
 func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Change[T]) (isRefused bool, err error) {
 	var changed *T
-	_, err = j.store(ctx, func(v *T, h *jobs.Header) (*jobs.Header, error) {
+	_, err = j.store(ctx, func(v *T, h *jobrow.Header) (*jobrow.Header, error) {
 		job := h.Find(token)
 		if job == nil {
 			return nil, errTokenGone
@@ -131,7 +131,7 @@ func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Chan
 			return h, nil
 		}
 		changed = v
-		next, err := j.applyJobChange(v, h, inTrace(jobs.TraceParent(ctx), result))
+		next, err := j.applyJobChange(v, h, inTrace(jobrow.TraceParent(ctx), result))
 		isRefused = err != nil
 		return next, err
 	})
@@ -148,7 +148,7 @@ func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Chan
 	return isRefused, err
 }
 
-// checkStorable returns a [*jobs.HandlerError] if the store rejects a value before any I/O, as when it cannot
+// checkStorable returns a [*jobrow.HandlerError] if the store rejects a value before any I/O, as when it cannot
 // encode the value.
 func (j *keyJobs[T]) checkStorable(v T) error {
 	return j.callJobCode(func() error {
@@ -158,8 +158,8 @@ func (j *keyJobs[T]) checkStorable(v T) error {
 }
 
 // applyJobChange is stateCell.applyChange for the change of a job or a message. It returns an error or a
-// panic of that change as a [*jobs.HandlerError].
-func (j *keyJobs[T]) applyJobChange(v *T, h *jobs.Header, change Change[T]) (next *jobs.Header, err error) {
+// panic of that change as a [*jobrow.HandlerError].
+func (j *keyJobs[T]) applyJobChange(v *T, h *jobrow.Header, change Change[T]) (next *jobrow.Header, err error) {
 	err = j.callJobCode(func() (err error) {
 		next, err = j.cell.applyChange(v, h, func(v *T, key *Key) error {
 			key.finishesWork = true
@@ -170,7 +170,7 @@ func (j *keyJobs[T]) applyJobChange(v *T, h *jobs.Header, change Change[T]) (nex
 	return next, err
 }
 
-// callJobCode calls the application's code, and returns its error or panic as a [*jobs.HandlerError]. Unlike
+// callJobCode calls the application's code, and returns its error or panic as a [*jobrow.HandlerError]. Unlike
 // the panic of a request's handler, this panic does not stop the activation, because the code has changed
 // only copies of the value.
 func (j *keyJobs[T]) callJobCode(f func() error) (err error) {
@@ -182,7 +182,7 @@ func (j *keyJobs[T]) callJobCode(f func() error) (err error) {
 			err = crash
 		}
 		if err != nil {
-			err = &jobs.HandlerError{Err: err}
+			err = &jobrow.HandlerError{Err: err}
 		}
 	}()
 	return f()

@@ -11,7 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/internal/alarms"
 	"github.com/berth/berth/lookupclient/internal/roundtrip"
 	"github.com/berth/berth/placement"
@@ -30,7 +30,7 @@ type Key struct {
 	activation   *Activation
 	handlers     *jobHandlers // nil for a State without jobs
 	reset        func()       // deletes the value
-	header       *jobs.Header
+	header       *jobrow.Header
 	err          error
 	traceParent  string // for the new entries
 	canSend      bool   // a service.Service runs the member
@@ -69,7 +69,7 @@ func (k *Key) ScheduleWithToken(name string, options JobOptions) (token string, 
 	if err := k.schedule(name, options); err != nil {
 		return "", k.record("schedule", name, err)
 	}
-	return jobs.IdempotencyKey(k.header.LastToken()), nil
+	return jobrow.IdempotencyKey(k.header.LastToken()), nil
 }
 
 func (k *Key) schedule(name string, options JobOptions) (err error) {
@@ -77,10 +77,10 @@ func (k *Key) schedule(name string, options JobOptions) (err error) {
 	if handler == nil {
 		return fmt.Errorf("%w: the State has no such job; register it with HandleJob", ErrInvalid)
 	}
-	if len(options.ID) > jobs.IDBytesMax || !utf8.ValidString(options.ID) {
-		return fmt.Errorf("%w: ID %.80q: must be up to %d bytes of UTF-8", ErrInvalid, options.ID, jobs.IDBytesMax)
+	if len(options.ID) > jobrow.IDBytesMax || !utf8.ValidString(options.ID) {
+		return fmt.Errorf("%w: ID %.80q: must be up to %d bytes of UTF-8", ErrInvalid, options.ID, jobrow.IDBytesMax)
 	}
-	job := jobs.Entry{Token: jobs.NewToken(k.activation.Epoch), Name: name, ID: options.ID, At: time.Now().UnixMilli()}
+	job := jobrow.Entry{Token: jobrow.NewToken(k.activation.Epoch), Name: name, ID: options.ID, At: time.Now().UnixMilli()}
 	if !options.At.IsZero() {
 		if job.At, err = alarms.Millis(options.At); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -139,7 +139,7 @@ func (k *Key) send(to placement.Identity, name string, args any) error {
 		return err
 	}
 	now := time.Now().UnixMilli()
-	message := jobs.Entry{Token: jobs.NewToken(k.activation.Epoch), Name: name, To: to.String(), At: now, Stamp: now, Args: text}
+	message := jobrow.Entry{Token: jobrow.NewToken(k.activation.Epoch), Name: name, To: to.String(), At: now, Stamp: now, Args: text}
 	message.TraceParent = k.traceParent
 	return k.grow(k.header.With(message))
 }
@@ -154,10 +154,10 @@ func (k *Key) Delete() {
 
 // grow replaces the header with one that has a new entry, unless that exceeds the limit. A replacement that needs
 // no further room is always allowed.
-func (k *Key) grow(next *jobs.Header) error {
-	limit := jobs.EntriesBytesMax
+func (k *Key) grow(next *jobrow.Header) error {
+	limit := jobrow.EntriesBytesMax
 	if k.finishesWork {
-		limit = jobs.FinishingBytesMax
+		limit = jobrow.FinishingBytesMax
 	}
 	if size := next.EntriesBytes(); size > limit && size > k.header.EntriesBytes() {
 		return fmt.Errorf("%w: the key's jobs and messages would have %d bytes of JSON, at most %d are allowed", ErrLimit, size, limit)
@@ -184,8 +184,8 @@ func (k *Key) checkOpen() {
 
 func checkJobName(name string) error {
 	isText := utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
-	if name == "" || len(name) > jobs.NameBytesMax || !isText {
-		return fmt.Errorf("name %.80q: must be 1 to %d bytes of UTF-8, without control characters", name, jobs.NameBytesMax)
+	if name == "" || len(name) > jobrow.NameBytesMax || !isText {
+		return fmt.Errorf("name %.80q: must be 1 to %d bytes of UTF-8, without control characters", name, jobrow.NameBytesMax)
 	}
 	return nil
 }
@@ -201,8 +201,8 @@ func encodeArgs(args any) (json.RawMessage, error) {
 		return nil, fmt.Errorf("%w: the arguments: %w", ErrLimit, err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: the arguments: %w", ErrInvalid, err)
-	case len(text) > jobs.ArgsBytesMax:
-		return nil, fmt.Errorf("%w: the arguments have %d bytes of JSON, at most %d are allowed", ErrLimit, len(text), jobs.ArgsBytesMax)
+	case len(text) > jobrow.ArgsBytesMax:
+		return nil, fmt.Errorf("%w: the arguments have %d bytes of JSON, at most %d are allowed", ErrLimit, len(text), jobrow.ArgsBytesMax)
 	}
 	return text, nil
 }

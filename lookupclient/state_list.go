@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/placement"
 )
@@ -60,7 +60,7 @@ func (s *State[T]) List(ctx context.Context, kind string) iter.Seq2[StoredKey[T]
 
 func (s *State[T]) storedKeyOf(kind string, row *jobhook.Row[T]) (StoredKey[T], error) {
 	id, item := placement.Identity{Kind: kind, Key: row.Key}, StoredKey[T]{Key: row.Key}
-	h, err := jobs.ParseHeader(row.Header)
+	h, err := jobrow.ParseHeader(row.Header)
 	if err = cmp.Or(err, row.Err); err != nil {
 		return item, fmt.Errorf("list %v: %w", id, err)
 	}
@@ -71,7 +71,7 @@ func (s *State[T]) storedKeyOf(kind string, row *jobhook.Row[T]) (StoredKey[T], 
 	for _, e := range h.Entries() {
 		// A sent message has arrived. Its entry stays only until the receiver has forgotten the receipt.
 		if !e.Sent {
-			job := StoredJob{Name: e.Name, ID: e.ID, To: jobs.IdentityOf(e.To), At: time.UnixMilli(e.At), Attempts: e.Tries, Error: e.Error}
+			job := StoredJob{Name: e.Name, ID: e.ID, To: jobrow.IdentityOf(e.To), At: time.UnixMilli(e.At), Attempts: e.Tries, Error: e.Error}
 			item.Jobs = append(item.Jobs, job)
 		}
 	}
@@ -99,7 +99,7 @@ func (s *State[T]) Sweep(ctx context.Context, client *Client, kind string) (acti
 	placing.SetLimit(sweepConcurrency)
 	var placed atomic.Int64
 	err = s.visitRows(ctx, kind, true, func(row *jobhook.Row[T]) bool {
-		if h, err := jobs.ParseHeader(row.Header); err == nil && !h.HasEntries() {
+		if h, err := jobrow.ParseHeader(row.Header); err == nil && !h.HasEntries() {
 			return true
 		}
 		id := placement.Identity{Kind: kind, Key: row.Key}

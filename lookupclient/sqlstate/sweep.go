@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/berth/berth/internal/sweep"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/lookupclient/internal/sqlpool"
 	"github.com/berth/berth/placement"

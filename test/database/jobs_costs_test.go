@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/sqlstate"
 )
@@ -118,10 +118,10 @@ func testDeliveryThatAppliesNothing(t *testing.T, k *noteKey) {
 		}
 		return nil
 	})
-	message := func(name, line string, stamp int64) jobs.Entry {
-		return jobs.Entry{Token: "1-" + line, Name: name, Args: []byte(`"` + line + `"`), To: k.id.String(), Stamp: stamp}
+	message := func(name, line string, stamp int64) jobrow.Entry {
+		return jobrow.Entry{Token: "1-" + line, Name: name, Args: []byte(`"` + line + `"`), To: k.id.String(), Stamp: stamp}
 	}
-	deliver := func(d jobs.Delivery, applied int, writes int64) {
+	deliver := func(d jobrow.Delivery, applied int, writes int64) {
 		t.Helper()
 		d.From, d.To = "note/sender", k.id.String()
 		before := k.writes.Load()
@@ -130,18 +130,18 @@ func testDeliveryThatAppliesNothing(t *testing.T, k *noteKey) {
 			t.Errorf("%+v: got %+v, %v and %d writes; want %d applied and %d writes", d, ack, err, got, applied, writes)
 		}
 	}
-	first := []jobs.Entry{message("add", "first", 200)}
-	refused := []jobs.Entry{message("add", "late", 100), message("unknown", "early", 300), message("add", "refused", 300)}
-	deliver(jobs.Delivery{IsForget: true, Messages: refused[:1]}, 1, 1)
-	deliver(jobs.Delivery{Messages: first}, 1, 1)
-	deliver(jobs.Delivery{Messages: first}, 1, 0)
+	first := []jobrow.Entry{message("add", "first", 200)}
+	refused := []jobrow.Entry{message("add", "late", 100), message("unknown", "early", 300), message("add", "refused", 300)}
+	deliver(jobrow.Delivery{IsForget: true, Messages: refused[:1]}, 1, 1)
+	deliver(jobrow.Delivery{Messages: first}, 1, 1)
+	deliver(jobrow.Delivery{Messages: first}, 1, 0)
 
 	k.stop()
 	for messages := range slices.Chunk(refused, 1) {
-		deliver(jobs.Delivery{Messages: messages}, 0, 0)
+		deliver(jobrow.Delivery{Messages: messages}, 0, 0)
 	}
-	deliver(jobs.Delivery{Messages: first}, 1, 1) // a receipt that was only loaded may not be durable
-	deliver(jobs.Delivery{Messages: append(first, refused...)}, 1, 0)
+	deliver(jobrow.Delivery{Messages: first}, 1, 1) // a receipt that was only loaded may not be durable
+	deliver(jobrow.Delivery{Messages: append(first, refused...)}, 1, 0)
 	k.want(0, "first")
 }
 

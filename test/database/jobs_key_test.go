@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient"
 )
 
@@ -64,10 +64,10 @@ func testRetryKeepsToken(t *testing.T, k *noteKey) {
 
 // A full key still takes the work that can empty it, up to a higher bound.
 func testFullKeyReplies(t *testing.T, k *noteKey) {
-	const perMiB = jobs.EntriesBytesMax / jobs.ArgsBytesMax
+	const perMiB = jobrow.EntriesBytesMax / jobrow.ArgsBytesMax
 	scheduleLarge := func(key *jobKey, count int) (err error) {
 		for range count {
-			err = key.Schedule("work", jobOptions{At: inAnHour(), Args: strings.Repeat("x", jobs.ArgsBytesMax-len(`""`))})
+			err = key.Schedule("work", jobOptions{At: inAnHour(), Args: strings.Repeat("x", jobrow.ArgsBytesMax-len(`""`))})
 		}
 		return err
 	}

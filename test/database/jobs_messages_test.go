@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
@@ -64,21 +64,21 @@ func testLostAcks(t *testing.T, k *noteKey) {
 // A frozen earlier owner delivers its copy of a message. The receiver is deleted and moves in between.
 func testLateCopy(t *testing.T, k *noteKey) {
 	courier := k.newCourier()
-	message := jobs.Entry{Token: "1-abcdefghijklmnop", Name: "add", Args: []byte(`"x"`), To: k.id.String(), Stamp: 100}
-	deliver := func(isForget bool, want jobs.Ack) {
+	message := jobrow.Entry{Token: "1-abcdefghijklmnop", Name: "add", Args: []byte(`"x"`), To: k.id.String(), Stamp: 100}
+	deliver := func(isForget bool, want jobrow.Ack) {
 		t.Helper()
-		d := jobs.Delivery{From: "note/frozen", To: message.To, IsForget: isForget, Messages: []jobs.Entry{message}}
+		d := jobrow.Delivery{From: "note/frozen", To: message.To, IsForget: isForget, Messages: []jobrow.Entry{message}}
 		if got, err := courier.Deliver(t.Context(), d); got != want || err != nil {
 			t.Fatalf("got %+v, %v; want %+v", got, err, want)
 		}
 	}
-	deliver(false, jobs.Ack{Applied: 1})
+	deliver(false, jobrow.Ack{Applied: 1})
 	k.want(0, "x")
 	for _, isForgotten := range []bool{false, true} {
-		want := jobs.Ack{Applied: 1}
+		want := jobrow.Ack{Applied: 1}
 		if isForgotten {
 			deliver(true, want)
-			want = jobs.Ack{Floor: message.Stamp}
+			want = jobrow.Ack{Floor: message.Stamp}
 		}
 		k.do(removals["State.Delete"])
 		k.do(removals["Key.Delete"])

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/lookuptest"
@@ -314,14 +314,14 @@ func (k *noteKey) wantError(got, want error) {
 }
 
 // newCourier returns the Post of another member, as a frozen earlier owner has one.
-func (n *notary) newCourier() *jobs.Post {
+func (n *notary) newCourier() *keywork.Post {
 	dial := n.cluster.Config("courier").Dial
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) }}
 	n.t.Cleanup(transport.CloseIdleConnections)
 	router := &httproute.Router{Client: n.cluster.NewClient("courier"), Transport: transport}
-	post := jobs.NewPost(router.Do, nil)
+	post := keywork.NewPost(router.Do, nil)
 	n.cluster.Join(lookupclient.MemberConfig{
-		Name: "courier", Kinds: map[string]lookupclient.Kind{"other": {}}, Labels: map[string]string{jobs.Label: post.LabelValue()},
+		Name: "courier", Kinds: map[string]lookupclient.Kind{"other": {}}, Labels: map[string]string{keywork.Label: post.LabelValue()},
 	})
 	return post
 }

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -214,7 +214,7 @@ func TestJobStops_TimeLimits(t *testing.T) {
 
 func TestJobStops_RolloutStartsNoJobTwice(t *testing.T) {
 	withNotary(t, 0, func(t *testing.T, k *noteKey) {
-		const count = 3 * jobs.RunningMax
+		const count = 3 * jobrow.RunningMax
 		old := k.start(k.withJobs())
 		k.workFor()
 		k.change(func(_ *note, key *jobKey) error {

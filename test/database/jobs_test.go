@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/sqlstate"
 	"github.com/berth/berth/placement"
@@ -404,7 +404,7 @@ func testEndedAttempt(_ *testing.T, k *noteKey) {
 func testInvalidChanges(t *testing.T, k *noteKey) {
 	k.change(schedule(jobOptions{ID: "a", At: inAnHour()}))
 	before := k.column()
-	long := strings.Repeat("x", jobs.ArgsBytesMax)
+	long := strings.Repeat("x", jobrow.ArgsBytesMax)
 	replace := func(name string, o jobOptions) func(*jobKey) {
 		return func(key *jobKey) { o.ID += "a"; _ = key.Schedule(name, o) }
 	}
@@ -413,7 +413,7 @@ func testInvalidChanges(t *testing.T, k *noteKey) {
 		want error
 	}{
 		{replace("unknown", jobOptions{}), lookupclient.ErrInvalid},
-		{replace("work", jobOptions{ID: long[:jobs.IDBytesMax]}), lookupclient.ErrInvalid},
+		{replace("work", jobOptions{ID: long[:jobrow.IDBytesMax]}), lookupclient.ErrInvalid},
 		{replace("work", jobOptions{At: time.Now().AddDate(101, 0, 0)}), lookupclient.ErrInvalid},
 		{replace("work", jobOptions{Args: math.NaN()}), lookupclient.ErrInvalid},
 		{replace("work", jobOptions{Args: 1}), lookupclient.ErrInvalid},
@@ -422,7 +422,7 @@ func testInvalidChanges(t *testing.T, k *noteKey) {
 		{func(key *jobKey) { _ = key.Send(k.id, "", nil) }, lookupclient.ErrInvalid},
 		{func(key *jobKey) { _ = key.Send(k.id, "add", struct{ amount int }{1}) }, lookupclient.ErrInvalid},
 		{func(key *jobKey) {
-			for range 2 * jobs.EntriesBytesMax / len(long) {
+			for range 2 * jobrow.EntriesBytesMax / len(long) {
 				_ = key.Send(k.id, "add", long[:len(long)/2])
 			}
 		}, lookupclient.ErrLimit},

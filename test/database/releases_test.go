@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/sqlstate"
@@ -211,7 +211,7 @@ func testPurgeOfReceivers(t *testing.T, site *site) {
 	openWith[[]string](t, site, sqlstate.Options{})
 	const noted = 1799000000000 // as in the manual
 	floorOnly := func(floor int64) string {
-		header, _ := new(jobs.Header).Receive(jobs.Delivery{IsForget: true, Messages: []jobs.Entry{{Stamp: floor}}}, nil)
+		header, _ := new(jobrow.Header).Receive(jobrow.Delivery{IsForget: true, Messages: []jobrow.Entry{{Stamp: floor}}}, nil)
 		return "j" + header.Encode() + "\n"
 	}
 	old := floorOnly(noted - 1)

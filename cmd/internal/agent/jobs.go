@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/runner"
 	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -28,34 +29,34 @@ var (
 	errAmendTimeout = errors.New("the State has not stored the attempt within " + amendTimeout.String())
 )
 
-// jobQueues has a [jobs.Queue] for each activation whose State has reported a job or a message. It is safe
+// jobQueues has a [runner.Queue] for each activation whose State has reported a job or a message. It is safe
 // for concurrent use.
 type jobQueues struct {
 	run    *run
-	runner *jobs.Runner
+	runner *runner.Runner
 	// overdue is done once the stop of the run has waited for the jobs. No key's stop then waits a second time.
 	overdue    context.Context
 	setOverdue context.CancelFunc
 
 	mu     sync.Mutex
-	queues map[*lookupclient.Activation]*jobs.Queue
+	queues map[*lookupclient.Activation]*runner.Queue
 }
 
 func newJobQueues(r *run) *jobQueues {
-	runner := jobs.NewRunner(jobs.Config{
+	shared := runner.NewRunner(runner.Config{
 		Deliver:        r.deliver,
 		Observe:        r.report.jobAttempt,
 		TracerProvider: r.report.jobs.tracerProvider,
 	})
-	r.report.jobs.runner.Store(runner)
-	j := &jobQueues{run: r, runner: runner, queues: map[*lookupclient.Activation]*jobs.Queue{}}
+	r.report.jobs.runner.Store(shared)
+	j := &jobQueues{run: r, runner: shared, queues: map[*lookupclient.Activation]*runner.Queue{}}
 	j.overdue, j.setOverdue = context.WithCancel(context.Background())
 	return j
 }
 
 // report handles [link.OpStored], with which a State reports a load or a write. If the activation with that
 // epoch has already ended, the report is ignored: the key's alarm makes the next owner load the same entries.
-func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report *jobs.Report) {
+func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report *jobrow.Report) {
 	a := j.run.keys.Find(id, epoch)
 	if a == nil || report == nil {
 		return
@@ -67,7 +68,7 @@ func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report 
 	}
 	j.mu.Unlock()
 	// The runner may deliver a message before its stored time, so a sweep must not release the key after its visit.
-	isMessage := func(e jobs.Entry) bool { return e.IsMessage() }
+	isMessage := func(e jobrow.Entry) bool { return e.IsMessage() }
 	if report.IsWhole && slices.ContainsFunc(report.Put, isMessage) {
 		j.run.keys.ObserveAlarm(a)
 	}
@@ -77,7 +78,7 @@ func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report 
 }
 
 // open creates the queue of an activation, and removes it when the activation ends. The caller holds mu.
-func (j *jobQueues) open(a *lookupclient.Activation) *jobs.Queue {
+func (j *jobQueues) open(a *lookupclient.Activation) *runner.Queue {
 	q := j.runner.NewQueue(a.Identity, a.Epoch, linkedKey{j.run, a})
 	j.queues[a] = q
 	drain := func() <-chan struct{} { return j.drain(q) }
@@ -92,7 +93,7 @@ func (j *jobQueues) open(a *lookupclient.Activation) *jobs.Queue {
 }
 
 // drain begins the graceful stop of one key, and returns the channel for which that stop waits.
-func (j *jobQueues) drain(q *jobs.Queue) <-chan struct{} {
+func (j *jobQueues) drain(q *runner.Queue) <-chan struct{} {
 	finished := q.Drain()
 	if j.overdue.Err() != nil {
 		return j.overdue.Done()
@@ -100,7 +101,7 @@ func (j *jobQueues) drain(q *jobs.Queue) <-chan struct{} {
 	return finished
 }
 
-// linkedKey implements [jobs.Key] for one activation, with calls over the link to the State of its kind.
+// linkedKey implements [runner.Key] for one activation, with calls over the link to the State of its kind.
 type linkedKey struct {
 	run        *run
 	activation *lookupclient.Activation
@@ -130,18 +131,18 @@ func (k linkedKey) HasJob(name string) bool {
 	return k.run.links.HasJob(k.activation.Identity.Kind, name)
 }
 
-func (k linkedKey) Policy(ctx context.Context, name string) (jobs.Policy, error) {
+func (k linkedKey) Policy(ctx context.Context, name string) (jobrow.Policy, error) {
 	policy, err := k.run.links.PolicyOf(ctx, k.activation.Identity.Kind, name)
 	return policy, explainNoState(err)
 }
 
 func (k linkedKey) Run(ctx context.Context, token string, attempt int) error {
-	call := link.Frame{Op: link.OpRun, Token: token, Attempt: attempt, TraceParent: jobs.TraceParent(ctx)}
+	call := link.Frame{Op: link.OpRun, Token: token, Attempt: attempt, TraceParent: jobrow.TraceParent(ctx)}
 	_, err := callJobs(ctx, k.run.links, k.activation, call)
 	return err
 }
 
-func (k linkedKey) Amend(ctx context.Context, amendments []jobs.Amendment) error {
+func (k linkedKey) Amend(ctx context.Context, amendments []jobrow.Amendment) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, amendTimeout, errAmendTimeout)
 	defer cancel()
 	_, err := callJobs(ctx, k.run.links, k.activation, link.Frame{Op: link.OpAmend, Amendments: amendments})

@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
-	"github.com/berth/berth/internal/jobcalls"
-	"github.com/berth/berth/internal/jobs"
-	"github.com/berth/berth/internal/sweep"
+	"github.com/berth/berth/internal/keywork/jobcalls"
+	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -19,7 +19,7 @@ import (
 // linkedTables implements [jobcalls.Table] with the States of the service.
 type linkedTables struct{ run *run }
 
-func (t linkedTables) Headers(ctx context.Context, kind, after string) (jobs.HeaderPage, error) {
+func (t linkedTables) Headers(ctx context.Context, kind, after string) (jobrow.HeaderPage, error) {
 	page, err := link.SweptTable{Server: t.run.links, Kind: kind}.Headers(ctx, link.Frame{Key: after})
 	return page, t.explain(kind, err)
 }

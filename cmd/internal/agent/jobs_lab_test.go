@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 var jobsState = link.Hello{Kind: "doc", Table: docState.Table, TableID: docState.TableID, HasJobs: true, Jobs: []string{"work"}}
@@ -20,11 +20,11 @@ type jobsDatabase struct {
 	job    stateHandler // the user's function; may be nil
 
 	mu      sync.Mutex
-	headers map[string]jobs.Header
+	headers map[string]jobrow.Header
 }
 
 func (l *lab) newJobsDatabase() *jobsDatabase {
-	return &jobsDatabase{lab: l, headers: map[string]jobs.Header{}}
+	return &jobsDatabase{lab: l, headers: map[string]jobrow.Header{}}
 }
 
 func (d *jobsDatabase) newAgent(name string) *labAgent { return d.lab.newLinkAgent(name, &d.epochs) }
@@ -37,14 +37,14 @@ func (d *jobsDatabase) open(a *labAgent) *fakeState {
 }
 
 // write changes a header and reports it, except for the removal of the job whose call that is.
-func (d *jobsDatabase) write(s *fakeState, call link.Frame, change func(*jobs.Header) *jobs.Header) (reply link.Frame) {
+func (d *jobsDatabase) write(s *fakeState, call link.Frame, change func(*jobrow.Header) *jobrow.Header) (reply link.Frame) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	h := d.headers[call.Key]
 	h = *change(&h)
 	d.headers[call.Key] = h
 	if call.Op != link.OpRun {
-		s.send(link.Frame{Op: link.OpStored, Key: call.Key, Epoch: call.Epoch, Report: &jobs.Report{IsWhole: true, Put: h.Entries()}})
+		s.send(link.Frame{Op: link.OpStored, Key: call.Key, Epoch: call.Epoch, Report: &jobrow.Report{IsWhole: true, Put: h.Entries()}})
 	}
 	if h.HasEntries() {
 		reply.JobsAt = h.EarliestMs()
@@ -53,18 +53,18 @@ func (d *jobsDatabase) write(s *fakeState, call link.Frame, change func(*jobs.He
 }
 
 // add stores a job or a message, as a request would.
-func (d *jobsDatabase) add(s *fakeState, key link.Frame, e jobs.Entry, in time.Duration) {
+func (d *jobsDatabase) add(s *fakeState, key link.Frame, e jobrow.Entry, in time.Duration) {
 	d.lab.Helper()
-	e.Token, e.At = jobs.NewToken(key.Epoch), millisIn(in)
+	e.Token, e.At = jobrow.NewToken(key.Epoch), millisIn(in)
 	if e.IsMessage() {
 		e.Stamp = e.At
 	}
 	key.JobsAt = e.At
 	s.want("", link.OpAlarm, key)
-	d.write(s, key, func(h *jobs.Header) *jobs.Header { return h.With(e) })
+	d.write(s, key, func(h *jobrow.Header) *jobrow.Header { return h.With(e) })
 }
 
-func (d *jobsDatabase) entries(key string) []jobs.Entry {
+func (d *jobsDatabase) entries(key string) []jobrow.Entry {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	h := d.headers[key]
@@ -74,12 +74,12 @@ func (d *jobsDatabase) entries(key string) []jobs.Entry {
 func (d *jobsDatabase) handle(s *fakeState, call link.Frame) (reply link.Frame) {
 	switch call.Op {
 	case link.OpDeadline, link.OpVisit:
-		return d.write(s, call, func(h *jobs.Header) *jobs.Header { return h })
+		return d.write(s, call, func(h *jobrow.Header) *jobrow.Header { return h })
 	case link.OpAmend:
-		d.write(s, call, func(h *jobs.Header) *jobs.Header { return h.Amended(call.Amendments) })
+		d.write(s, call, func(h *jobrow.Header) *jobrow.Header { return h.Amended(call.Amendments) })
 	case link.OpReceive:
-		d.write(s, call, func(h *jobs.Header) *jobs.Header {
-			next, ack := h.Receive(*call.Delivery, func(h *jobs.Header, _ jobs.Entry) (*jobs.Header, error) {
+		d.write(s, call, func(h *jobrow.Header) *jobrow.Header {
+			next, ack := h.Receive(*call.Delivery, func(h *jobrow.Header, _ jobrow.Entry) (*jobrow.Header, error) {
 				d.lab.record(s.name, "message", call.Key, "from", call.Delivery.From)
 				return h, nil
 			})
@@ -91,8 +91,8 @@ func (d *jobsDatabase) handle(s *fakeState, call link.Frame) (reply link.Frame) 
 			reply = d.job(s, call)
 		}
 		if reply.Error == "" {
-			d.write(s, call, func(h *jobs.Header) *jobs.Header {
-				return h.Amended([]jobs.Amendment{{Token: call.Token, Remove: true}})
+			d.write(s, call, func(h *jobrow.Header) *jobrow.Header {
+				return h.Amended([]jobrow.Amendment{{Token: call.Token, Remove: true}})
 			})
 			d.lab.record(s.name, "result", call.Key)
 		}
@@ -115,6 +115,6 @@ func (l *lab) jobTakes(name string, d time.Duration) stateHandler {
 	}
 }
 
-var work = jobs.Entry{Name: "work"}
+var work = jobrow.Entry{Name: "work"}
 
-func messageTo(receiver string) jobs.Entry { return jobs.Entry{Name: "note", To: receiver} }
+func messageTo(receiver string) jobrow.Entry { return jobrow.Entry{Name: "note", To: receiver} }

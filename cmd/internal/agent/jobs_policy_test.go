@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 func (l *lab) wantMetrics(agent string, lines ...string) {
@@ -52,7 +52,7 @@ func TestJobs_RunHasTraceAndReplyHasDelay(t *testing.T) {
 			return link.Frame{Error: "status 429", IsHandlerError: true, RetryAfterMs: new(int64(20_000))}
 		}
 		a := d.newAgent("a1").start()
-		d.add(d.open(a), a.activate(&d.epochs, "1"), jobs.Entry{Name: "work", TraceParent: traceParent}, 0)
+		d.add(d.open(a), a.activate(&d.epochs, "1"), jobrow.Entry{Name: "work", TraceParent: traceParent}, 0)
 		time.Sleep(19 * time.Second)
 		l.wantCount("a1 run", 1)
 		time.Sleep(2 * time.Second)

@@ -8,7 +8,8 @@ import (
 	"net/http"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -18,11 +19,11 @@ import (
 
 var errNoRoomForPost = fmt.Errorf("the agent needs a label of its own to send messages: use --label at most %d times", placement.MemberLabelsMax-1)
 
-// hasRoomForPost reports whether the user's labels leave room for [jobs.Label]. If they do not, the agent
+// hasRoomForPost reports whether the user's labels leave room for [keywork.Label]. If they do not, the agent
 // still joins, but cannot send messages.
 func (r *run) hasRoomForPost() bool { return len(r.config.Member.Labels) < placement.MemberLabelsMax }
 
-// announcePost returns the member's labels together with [jobs.Label], by which receivers recognize this
+// announcePost returns the member's labels together with [keywork.Label], by which receivers recognize this
 // agent as a member. The label is added even if no State has jobs yet, because such a State may open after
 // the join.
 func (r *run) announcePost(labels map[string]string) map[string]string {
@@ -31,23 +32,23 @@ func (r *run) announcePost(labels map[string]string) map[string]string {
 	}
 	all := map[string]string{}
 	maps.Copy(all, labels)
-	all[jobs.Label] = r.front.post.LabelValue()
+	all[keywork.Label] = r.front.post.LabelValue()
 	return all
 }
 
-// postLabels returns the values of [jobs.Label] of all members.
+// postLabels returns the values of [keywork.Label] of all members.
 func postLabels(ctx context.Context, client *lookupclient.Client) (values []string, _ error) {
 	members, err := client.Members(ctx, lookupclient.MemberFilter{})
 	for _, m := range members {
-		values = append(values, m.Labels[jobs.Label])
+		values = append(values, m.Labels[keywork.Label])
 	}
 	return values, err
 }
 
-// deliver implements [jobs.Config.Deliver].
-func (r *run) deliver(ctx context.Context, d jobs.Delivery) (jobs.Ack, error) {
+// deliver implements [runner.Config.Deliver].
+func (r *run) deliver(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) {
 	if !r.hasRoomForPost() {
-		return jobs.Ack{}, errNoRoomForPost
+		return jobrow.Ack{}, errNoRoomForPost
 	}
 	return r.front.post.Deliver(ctx, d)
 }
@@ -64,11 +65,11 @@ func (f *frontend) serveDelivery(w http.ResponseWriter, req *http.Request, forPe
 		return
 	}
 	// The receiver's code trusts the sender's identity, so the certificate must allow that kind too.
-	if !f.trust.Admit(w, req, jobs.ReceiverOf(req).Kind) || !f.trust.Admit(w, req, jobs.SenderOf(req).Kind) {
+	if !f.trust.Admit(w, req, keywork.ReceiverOf(req).Kind) || !f.trust.Admit(w, req, keywork.SenderOf(req).Kind) {
 		return
 	}
-	f.serveOnOwner(w, req, jobs.ReceiverOf, func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
-		jobs.Serve(w, req, func(ctx context.Context, d jobs.Delivery) (jobs.Ack, error) { return f.receive(ctx, a, d) })
+	f.serveOnOwner(w, req, keywork.ReceiverOf, func(w http.ResponseWriter, req *http.Request, a *lookupclient.Activation) {
+		keywork.Serve(w, req, func(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) { return f.receive(ctx, a, d) })
 	})
 }
 
@@ -76,7 +77,7 @@ var errNoAck = errors.New("the State's reply has no ack")
 
 // receive passes a delivery to the State of its receiver, and returns the ack once the State has stored the
 // delivery.
-func (f *frontend) receive(ctx context.Context, a *lookupclient.Activation, d jobs.Delivery) (jobs.Ack, error) {
+func (f *frontend) receive(ctx context.Context, a *lookupclient.Activation, d jobrow.Delivery) (jobrow.Ack, error) {
 	f.keys.Enter(a.Identity)
 	defer f.keys.Leave(a.Identity)
 	defer private.Of(a).BeginStoredWork()()
@@ -86,11 +87,11 @@ func (f *frontend) receive(ctx context.Context, a *lookupclient.Activation, d jo
 	reply, err := callJobs(ctx, f.links.Load(), a, link.Frame{Op: link.OpReceive, Delivery: &d})
 	switch {
 	case err != nil:
-		return jobs.Ack{}, err
+		return jobrow.Ack{}, err
 	case reply.Ack == nil:
-		return jobs.Ack{}, errNoAck
+		return jobrow.Ack{}, errNoAck
 	case reply.Ack.WaitsForReceiver():
-		f.report.warn(jobs.WaitSummary, "identity", d.To, "from", d.From, "error", reply.Ack.Failure)
+		f.report.warn(jobrow.WaitSummary, "identity", d.To, "from", d.From, "error", reply.Ack.Failure)
 	}
 	return *reply.Ack, nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/runner"
 )
 
 // This file measures and logs the attempts of jobs and messages, and measures their backlog.
@@ -23,22 +23,22 @@ type jobMetrics struct {
 	seconds         *prometheus.HistogramVec
 	waiting, oldest *prometheus.Desc
 
-	runner         atomic.Pointer[jobs.Runner] // of the latest run
-	tracerProvider trace.TracerProvider        // may be nil
+	runner         atomic.Pointer[runner.Runner] // of the latest run
+	tracerProvider trace.TracerProvider          // may be nil
 
 	mu    sync.Mutex
-	names map[jobs.Work]bool
+	names map[runner.Work]bool
 }
 
 func newJobMetrics(registry *prometheus.Registry) *jobMetrics {
-	m := &jobMetrics{names: map[jobs.Work]bool{}}
+	m := &jobMetrics{names: map[runner.Work]bool{}}
 	// The job's name is in the label "name", because Prometheus itself sets the label "job".
 	m.attempts = counters("berth_agent_job_attempts_total",
 		"Attempts of jobs and messages, by result: done, aborted, failed, waiting or stuck.", "kind", "name", "result")
 	m.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "berth_agent_job_duration_seconds",
 		Help:    "Duration of the attempts of jobs, including the write of the result.",
-		Buckets: jobs.DurationBuckets(),
+		Buckets: runner.DurationBuckets(),
 	}, []string{"kind", "name"})
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, labels, nil)
@@ -69,11 +69,11 @@ func (m *jobMetrics) Collect(metrics chan<- prometheus.Metric) {
 }
 
 // backlogsByLabel returns the backlog for each value of the labels. A name whose entries have all finished has zero.
-func (m *jobMetrics) backlogsByLabel() map[jobs.Work]jobs.Backlog {
-	backlogs := map[jobs.Work]jobs.Backlog{}
+func (m *jobMetrics) backlogsByLabel() map[runner.Work]runner.Backlog {
+	backlogs := map[runner.Work]runner.Backlog{}
 	m.mu.Lock()
 	for work := range m.names {
-		backlogs[work] = jobs.Backlog{}
+		backlogs[work] = runner.Backlog{}
 	}
 	m.mu.Unlock()
 	if runner := m.runner.Load(); runner != nil {
@@ -89,7 +89,7 @@ func (m *jobMetrics) backlogsByLabel() map[jobs.Work]jobs.Backlog {
 func (m *jobMetrics) labelFor(kind, name string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	pair := jobs.Work{Kind: kind, Name: name}
+	pair := runner.Work{Kind: kind, Name: name}
 	if !m.names[pair] && len(m.names) >= jobNamesMax {
 		return otherJobName
 	}
@@ -97,8 +97,8 @@ func (m *jobMetrics) labelFor(kind, name string) string {
 	return name
 }
 
-// jobAttempt implements [jobs.Config.Observe]. It counts an attempt, and logs the attempt if it has failed.
-func (r *reporter) jobAttempt(a jobs.Attempt) {
+// jobAttempt implements [runner.Config.Observe]. It counts an attempt, and logs the attempt if it has failed.
+func (r *reporter) jobAttempt(a runner.Attempt) {
 	kind := a.Identity.Kind
 	label := r.jobs.labelFor(kind, a.Name)
 	r.jobs.attempts.WithLabelValues(kind, label, string(a.Result)).Inc()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/agent/keys"
 	"github.com/berth/berth/cmd/internal/agent/link"
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient/lookuptest"
 )
@@ -160,7 +160,7 @@ func TestJobLimits_SendersMakeRoomForReceivers(t *testing.T) {
 			senders = append(senders, a.activate(&d.epochs, strconv.Itoa(i)))
 		}
 		for _, sender := range senders {
-			d.add(s, sender, jobs.Entry{Name: "note", To: "doc/receiver"}, 0)
+			d.add(s, sender, jobrow.Entry{Name: "note", To: "doc/receiver"}, 0)
 		}
 		time.Sleep(2 * time.Minute)
 		l.wantCount("a1 message receiver", capacity)

@@ -15,7 +15,8 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient/peertls"
@@ -152,9 +153,9 @@ func TestJobs_ReportsFailures(t *testing.T) {
 		d.job = func(*fakeState, link.Frame) link.Frame { return link.Frame{Error: "no credit", IsHandlerError: true} }
 		a := d.newAgent("a1").start()
 		s, key := d.open(a), a.activate(&d.epochs, "1")
-		d.add(s, key, jobs.Entry{Name: "work", Tries: 9}, 0)
+		d.add(s, key, jobrow.Entry{Name: "work", Tries: 9}, 0)
 		d.add(s, key, work, 0)
-		d.add(s, key, jobs.Entry{Name: "future"}, 0)
+		d.add(s, key, jobrow.Entry{Name: "future"}, 0)
 		time.Sleep(2 * time.Second)
 		l.wantCount("a1 run", 3)
 		_, metrics := l.request("GET", "http://a1:8082/metrics")
@@ -236,8 +237,8 @@ func TestJobs_Sweep(t *testing.T) {
 	runLab(t, func(l *lab) {
 		d := l.newJobsDatabase()
 		d.job = l.jobTakes("a1", 2*time.Second)
-		d.headers["due"] = *new(jobs.Header).With(jobs.Entry{Token: "1-a", Name: "work", At: millisIn(0)})
-		d.headers["later"] = *new(jobs.Header).With(jobs.Entry{Token: "1-b", Name: "work", At: millisIn(time.Minute)})
+		d.headers["due"] = *new(jobrow.Header).With(jobrow.Entry{Token: "1-a", Name: "work", At: millisIn(0)})
+		d.headers["later"] = *new(jobrow.Header).With(jobrow.Entry{Token: "1-b", Name: "work", At: millisIn(time.Minute)})
 		a := d.newAgent("a1").start()
 		d.open(a).want("", link.OpSweep, link.Frame{TableID: jobsState.TableID, Keys: []string{"due", "later"}})
 		time.Sleep(time.Second)
@@ -251,8 +252,8 @@ func TestJobs_Sweep(t *testing.T) {
 func TestMessages_SweepEndsLongBackoff(t *testing.T) {
 	runLab(t, func(l *lab) {
 		d := l.newJobsDatabase()
-		failed := jobs.Entry{Token: "1-a", Name: "note", To: "doc/2", At: millisIn(time.Hour), Stamp: 1, Tries: 13, Error: "a bug"}
-		d.headers["1"] = *new(jobs.Header).With(failed)
+		failed := jobrow.Entry{Token: "1-a", Name: "note", To: "doc/2", At: millisIn(time.Hour), Stamp: 1, Tries: 13, Error: "a bug"}
+		d.headers["1"] = *new(jobrow.Header).With(failed)
 		d.open(d.newAgent("a1").start()).want("", link.OpSweep, link.Frame{TableID: jobsState.TableID, Keys: []string{"1"}})
 		time.Sleep(10 * time.Second)
 		l.wantCount("a1 message 2 from doc/1", 1)
@@ -311,7 +312,7 @@ func TestMessages_ReceiverLogsMissingName(t *testing.T) {
 		a1, a2 := d.newAgent("a1").start(), d.newAgent("a2")
 		a2.config.Routes = []string{"wallet=/wallets/{key}"}
 		a2.start().openState("a2", link.Hello{Kind: "wallet", Table: "wallets", HasJobs: true}, func(*fakeState, link.Frame) link.Frame {
-			return link.Frame{Ack: &jobs.Ack{Failure: "has no debit"}}
+			return link.Frame{Ack: &jobrow.Ack{Failure: "has no debit"}}
 		})
 		d.add(d.open(a1), a1.activate(&d.epochs, "1"), messageTo("wallet/x"), 0)
 		time.Sleep(9 * time.Second)
@@ -389,7 +390,7 @@ func TestMessages_NeedCertificateForBothKindsAndPortForPeers(t *testing.T) {
 		f, transport := &frontend{trust: receiver}, trustFor(name, test.kinds...).Transport()
 		server := httptest.NewUnstartedServer(f.handler(test.forPeers))
 		server.Listener = receiver.Listener(server.Listener)
-		f.post = jobs.NewPost(func(_ placement.Identity, req *http.Request) (*http.Response, error) {
+		f.post = keywork.NewPost(func(_ placement.Identity, req *http.Request) (*http.Response, error) {
 			req.URL.Scheme, req.URL.Host = "https", server.Listener.Addr().String()
 			if test.isRouted {
 				req.Header.Set(headerRoute, "1")
@@ -398,7 +399,7 @@ func TestMessages_NeedCertificateForBothKindsAndPortForPeers(t *testing.T) {
 		}, func(context.Context) ([]string, error) { return nil, nil })
 		f.attach(nil, nil)
 		server.Start()
-		_, err := f.post.Deliver(t.Context(), jobs.Delivery{From: "chat/1", To: "wallet/1"})
+		_, err := f.post.Deliver(t.Context(), jobrow.Delivery{From: "chat/1", To: "wallet/1"})
 		if err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: got %v, want %q", name, err, test.want)
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/agent/link"
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -108,7 +108,7 @@ func alarmTimeOf(f link.Frame) (at time.Time) {
 	if f.JobsAt == 0 {
 		return at
 	}
-	if forJobs := jobs.AlarmTime(f.JobsAt); at.IsZero() || forJobs.Before(at) {
+	if forJobs := jobrow.AlarmTime(f.JobsAt); at.IsZero() || forJobs.Before(at) {
 		return forJobs
 	}
 	return at

@@ -6,7 +6,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/agent/link"
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/sweep"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )

@@ -5,7 +5,7 @@ package mutants
 func goJobMutants() []Mutant {
 	const (
 		deletion = "lookupclient/state_delete.go"
-		header   = "internal/jobs/header.go"
+		header   = "internal/keywork/jobrow/header.go"
 		row      = "lookupclient/state_jobs_row.go"
 		run      = "lookupclient/state_jobs_run.go"
 		receive  = "lookupclient/state_jobs_receive.go"
@@ -26,7 +26,7 @@ func goJobMutants() []Mutant {
 		goJobMutant("refused-result-kept", "a job whose change has refused its result does not run again", rows,
 			patch{run, "err == nil || isRefused", "err == nil || isRefused && false"}),
 		goJobMutant("handler-error-is-outage", "a failing handler is called every few seconds", rows,
-			patch{run, "			err = &jobs.HandlerError{Err: err}\n", ""}),
+			patch{run, "			err = &jobrow.HandlerError{Err: err}\n", ""}),
 		goJobMutant("move-waits-for-job", "a job that ignores its context holds up its key's move", rows,
 			patch{run, "	case <-ctx.Done():\n", ""}),
 		goJobMutant("job-without-alarm", "a write that lands late adds a job that nothing wakes", rows,
@@ -40,9 +40,9 @@ func goJobMutants() []Mutant {
 		goJobMutant("key-error-ignored", "a change is stored without the message that it has failed to send", rows,
 			patch{"lookupclient/state_key.go", "		k.err = cmp.Or(k.err, err)\n", ""}),
 		goJobMutant("retry-changes-token", "the retry of a failed job gets another idempotency key", rows,
-			patch{"internal/jobs/header_schedule.go", "job.Token += retrySeparator + IdempotencyKey(replaced.Token)", ""}),
+			patch{"internal/keywork/jobrow/header_schedule.go", "job.Token += retrySeparator + IdempotencyKey(replaced.Token)", ""}),
 		goJobMutant("full-key-cannot-reply", "a message fails for as long as its receiver is full", rows,
-			patch{"lookupclient/state_key.go", "limit = jobs.FinishingBytesMax", ""}),
+			patch{"lookupclient/state_key.go", "limit = jobrow.FinishingBytesMax", ""}),
 		goJobMutant("batch-forgets-jobs", "a change of a batch erases the jobs of the earlier ones", rows,
 			patch{"lookupclient/state_batch_write.go", "c.apply(v, b.latestHeader())", "c.apply(v, b.cell.storedHeader())"}),
 		goJobMutant("delete-keeps-jobs", "State.Delete does not cancel jobs", rows,
@@ -50,9 +50,9 @@ func goJobMutants() []Mutant {
 		goJobMutant("delete-drops-messages", "a deletion drops the messages that are committed", rows,
 			patch{header, "return !e.IsMessage() })", "return true })"}),
 		goJobMutant("load-drops-floor", "the next owner applies a late copy of a message", rows,
-			patch{"internal/jobs/header_json.go", "receipts: stored.Receipts, floor: stored.Floor}", "receipts: stored.Receipts}"}),
+			patch{"internal/keywork/jobrow/header_json.go", "receipts: stored.Receipts, floor: stored.Floor}", "receipts: stored.Receipts}"}),
 		goJobMutant("receipt-not-stored", "a message whose ack is lost is applied again", rows,
-			patch{"internal/jobs/header_receive.go", "	next.receipts = receipts\n", ""}),
+			patch{"internal/keywork/jobrow/header_receive.go", "	next.receipts = receipts\n", ""}),
 		goJobMutant("failed-message-stored", "a message that has failed leaves a part of its change", rows,
 			patch{receive, "			if err == nil {\n				*v, isChanged = after, true\n			}\n", "			*v, isChanged = after, true\n"}),
 		goJobMutant("loaded-receipt-confirmed", "a receiver confirms a receipt that may not be durable", rows,
@@ -74,9 +74,9 @@ func goJobMutants() []Mutant {
 		goJobMutant("clients-send-messages", "a delivery needs no member's secret", rows,
 			patch{post, "		case !s.post.Admit(w, req):\n", ""}),
 		goJobMutant("sender-kind-unchecked", "a process sends in the name of a kind that its certificate lacks", "TestJobs_Certificates",
-			patch{post, "!trust.Admit(w, req, jobs.SenderOf(req).Kind)", "false"}),
+			patch{post, "!trust.Admit(w, req, keywork.SenderOf(req).Kind)", "false"}),
 		goJobMutant("receiver-kind-unchecked", "a process sends to a kind that its certificate lacks", "TestJobs_Certificates",
-			patch{post, "!trust.Admit(w, req, jobs.ReceiverOf(req).Kind)", "false"}),
+			patch{post, "!trust.Admit(w, req, keywork.ReceiverOf(req).Kind)", "false"}),
 	}
 }
 

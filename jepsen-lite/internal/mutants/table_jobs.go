@@ -1,6 +1,9 @@
 package mutants
 
-import "slices"
+import (
+	"path"
+	"slices"
+)
 
 // jobRule is a rule of jobs or messages, with the patch that removes it, and the test that then fails.
 type jobRule struct{ name, about, test, file, text, with string }
@@ -8,9 +11,11 @@ type jobRule struct{ name, about, test, file, text, with string }
 // jobMutants returns the mutants that break the rules in docs/internals/jobs.md.
 func jobMutants() []Mutant {
 	return slices.Concat(
-		mutantsOf("internal/jobs", "progress", runnerRules),
-		mutantsOf("internal/jobs", "requests", messageRules),
-		mutantsOf("internal/jobs", "requests", repairRules),
+		mutantsOf("internal/keywork/runner", "progress", runnerRules),
+		mutantsOf("internal/keywork/runner", "requests", messageRules),
+		mutantsOf("internal/keywork/runner", "requests", repairRules),
+		mutantsOf("internal/keywork", "requests", postRules),
+		mutantsOf("internal/keywork/jobrow", "requests", rowRules),
 		mutantsOf("cmd/internal/agent", "requests", agentJobRules),
 	)
 }
@@ -19,7 +24,7 @@ func mutantsOf(pkg, checker string, rules []jobRule) (list []Mutant) {
 	for _, r := range rules {
 		list = append(list, Mutant{
 			Name: r.name, About: r.about, Checkers: []string{checker}, Package: pkg, Test: r.test, Gap: "the workloads have no jobs",
-			patches: []patch{{pkg + "/" + r.file, r.text, r.with}},
+			patches: []patch{{path.Join(pkg, r.file), r.text, r.with}},
 		})
 	}
 	return list
@@ -40,7 +45,7 @@ var runnerRules = []jobRule{
 	},
 	{
 		"crash-not-recorded", "a job that kills its process runs again without a backoff", "TestJob_CrashesBackOff",
-		"attempt.go", "e.wasAddedUnder(a.queue.epoch)", "true",
+		"attempt.go", "e.WasAddedUnder(a.queue.epoch)", "true",
 	},
 	{
 		"crash-never-stuck", "a job that kills its process raises no alert", "TestJob_CrashesBackOff",
@@ -104,15 +109,15 @@ var runnerRules = []jobRule{
 	},
 	{
 		"jobs-unlimited", "any number of jobs run at once", "TestRunner_LimitsEachName",
-		"attempt.go", "cmp.Or(policy.MaxRunning, RunningMax)", "cmp.Or(policy.MaxRunning, 2*RunningMax)",
+		"attempt.go", "cmp.Or(policy.MaxRunning, jobrow.RunningMax)", "cmp.Or(policy.MaxRunning, 2*jobrow.RunningMax)",
 	},
 	{
 		"policy-limit-ignored", "more jobs run at once than their policy allows", "TestPolicy_MaxRunning",
-		"attempt.go", "cmp.Or(policy.MaxRunning, RunningMax)", "cmp.Or(0, RunningMax)",
+		"attempt.go", "cmp.Or(policy.MaxRunning, jobrow.RunningMax)", "cmp.Or(0, jobrow.RunningMax)",
 	},
 	{
 		"timeout-is-outage", "a job that times out repeats its side effect within seconds", "TestPolicy_TimeoutIsFailureOfHandler",
-		"policy.go", "return &HandlerError{late}", "return late",
+		"policy.go", "return &jobrow.HandlerError{Err: late}", "return late",
 	},
 	{
 		"hang-never-stuck", "a job that hangs raises no alert", "TestStuck_JobThatHangs",
@@ -138,24 +143,12 @@ var runnerRules = []jobRule{
 		"move-aborts-job", "a key moves although it has a running job", "TestDrain_WaitsForRunningJob",
 		"drain.go", "d.runningJobs > 0 || d.isOver", "d.isOver",
 	},
-	{
-		"alarm-not-ahead", "each job that is due causes an alarm", "TestAlarmTime",
-		"entry.go", "max(atMs, time.Now().Add(recoveryDelay).UnixMilli())", "atMs",
-	},
 }
 
-var messageRules = []jobRule{
+var rowRules = []jobRule{
 	{
-		"message-without-receipt", "a message whose ack is lost is applied again", "TestSeeded",
-		"header_receive.go", "case slices.Contains(receipts, m.Token):", "case false:",
-	},
-	{
-		"floor-not-checked", "a late copy is applied after its receipt is gone", "TestSeeded",
-		"header_receive.go", "case m.Stamp <= h.floor:", "case false:",
-	},
-	{
-		"floor-not-raised", "a forgotten receipt leaves no floor", "TestSeeded",
-		"header_receive.go", "max(next.floor, m.Stamp)", "max(next.floor, 0)",
+		"alarm-not-ahead", "each job that is due causes an alarm", "TestAlarmTime",
+		"entry.go", "max(atMs, time.Now().Add(RecoveryDelay).UnixMilli())", "atMs",
 	},
 	{
 		"floor-falls", "the receipt of an old message lowers the floor", "TestHeader_Receive",
@@ -167,15 +160,7 @@ var messageRules = []jobRule{
 	},
 	{
 		"receipts-unlimited", "a key's receipts grow without a limit", "TestHeader_Receive",
-		"header_receive.go", "case len(receipts) >= ReceiptsMax:", "case false:",
-	},
-	{
-		"receipt-stays", "a receiver keeps each receipt", "TestSeeded",
-		"header_receive.go", "return forgotten[token]", "return false",
-	},
-	{
-		"message-overtakes", "a message is applied although an earlier one has failed", "TestSeeded",
-		"header_receive.go", "new(*HandlerError))\n\t\t\t\tbreak messages", "new(*HandlerError))\n\t\t\t\tcontinue",
+		"header_receive.go", "case len(receipts) >= DeliveryRecordsMax:", "case false:",
 	},
 	{
 		"stamp-falls", "a late amendment lowers a message's stamp", "TestHeader_Amend",
@@ -184,6 +169,29 @@ var messageRules = []jobRule{
 	{
 		"floor-not-stored", "a header with only a floor counts as empty", "TestHeader_Amend",
 		"header_json.go", " && h.floor == 0", "",
+	},
+}
+
+var messageRules = []jobRule{
+	{
+		"message-without-receipt", "a message whose ack is lost is applied again", "TestSeeded",
+		"../jobrow/header_receive.go", "case slices.Contains(receipts, m.Token):", "case false:",
+	},
+	{
+		"floor-not-checked", "a late copy is applied after its receipt is gone", "TestSeeded",
+		"../jobrow/header_receive.go", "case m.Stamp <= h.floor:", "case false:",
+	},
+	{
+		"floor-not-raised", "a forgotten receipt leaves no floor", "TestSeeded",
+		"../jobrow/header_receive.go", "max(next.floor, m.Stamp)", "max(next.floor, 0)",
+	},
+	{
+		"receipt-stays", "a receiver keeps each receipt", "TestSeeded",
+		"../jobrow/header_receive.go", "return forgotten[token]", "return false",
+	},
+	{
+		"message-overtakes", "a message is applied although an earlier one has failed", "TestSeeded",
+		"../jobrow/header_receive.go", "new(*HandlerError))\n\t\t\t\tbreak messages", "new(*HandlerError))\n\t\t\t\tcontinue",
 	},
 	{
 		"refused-is-sent", "a sender takes a refused message for applied", "TestSeeded",
@@ -219,7 +227,7 @@ var messageRules = []jobRule{
 	},
 	{
 		"delivery-never-ends", "a silent receiver keeps its slot", "TestMessage_SilentReceiverDelaysNoOtherKind",
-		"delivery.go", "WithTimeout(ctx, deliveryTimeout)", "WithCancel(ctx)",
+		"delivery.go", "WithTimeout(ctx, DeliveryTimeout)", "WithCancel(ctx)",
 	},
 	{
 		"old-backoff-stays", "a message waits for the hour that 0.14.0 has stored", "TestMessage_EndsLongBackoff",
@@ -233,6 +241,9 @@ var messageRules = []jobRule{
 		"gone-message-repeats", "a message that has left the row is delivered without a pause", "TestMessage_GoneFromRowIsDropped",
 		"delivery.go", "\tq.dropUnamended(amendments)\n", "",
 	},
+}
+
+var postRules = []jobRule{
 	{
 		"client-sends-message", "a client can send a message", "TestPost_AdmitsOnlyMembers",
 		"post.go", `secret == "" || !p.isSender(req.Context(), hashOf(secret))`, `secret == ""`,
@@ -263,11 +274,11 @@ var messageRules = []jobRule{
 	},
 	{
 		"ack-despite-failed-write", "a receiver acknowledges messages that it has not stored", "TestPost_FailedWriteAppliesNothing",
-		"post.go", "Ack{Failure: err.Error(),", "Ack{Applied: ack.Applied, Failure: err.Error(),",
+		"post.go", "jobrow.Ack{Failure: err.Error(),", "jobrow.Ack{Applied: ack.Applied, Failure: err.Error(),",
 	},
 	{
 		"delivery-escapes-html", "escapes make a delivery too large to arrive", "TestPost_DeliversFullHeader",
-		"envelope.go", "EscapeForHTML(false)", "EscapeForHTML(true)",
+		"jobrow/envelope.go", "EscapeForHTML(false)", "EscapeForHTML(true)",
 	},
 }
 
@@ -278,7 +289,7 @@ var agentJobRules = []jobRule{
 	},
 	{
 		"sender-kind-unchecked", "a member poses as a kind that its certificate lacks", "TestMessages_NeedCertificateForBothKindsAndPortForPeers",
-		"jobs_post.go", " || !f.trust.Admit(w, req, jobs.SenderOf(req).Kind)", "",
+		"jobs_post.go", " || !f.trust.Admit(w, req, keywork.SenderOf(req).Kind)", "",
 	},
 	{
 		"stop-aborts-jobs", "a graceful stop does not wait for running jobs", "TestJobs_StopServesKeysWhileJobsFinish",

@@ -3,7 +3,7 @@ package jobhook
 import (
 	"context"
 
-	"github.com/berth/berth/internal/sweep"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/placement"
 )
 

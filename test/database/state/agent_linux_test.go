@@ -9,9 +9,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/internal/proctest"
-	"github.com/berth/berth/internal/sweep"
 )
 
 // This file plays the agent's end of each link. The agent's own tests check the real one.
@@ -33,16 +33,16 @@ type frame struct {
 	Failure    string `json:"failure,omitempty"`
 	Error      string `json:"error,omitempty"`
 
-	JobsAt         int64            `json:"jobsAt,omitempty"`
-	Token          string           `json:"token,omitempty"`
-	Attempt        int              `json:"attempt,omitempty"`
-	IsHandlerError bool             `json:"isHandlerError,omitempty"`
-	RetryAfterMs   *int64           `json:"retryAfterMs,omitempty"`
-	TraceParent    string           `json:"traceparent,omitempty"`
-	Report         *jobs.Report     `json:"report,omitempty"`
-	Amendments     []jobs.Amendment `json:"amendments,omitempty"`
-	Delivery       *jobs.Delivery   `json:"delivery,omitempty"`
-	Ack            *jobs.Ack        `json:"ack,omitempty"`
+	JobsAt         int64              `json:"jobsAt,omitempty"`
+	Token          string             `json:"token,omitempty"`
+	Attempt        int                `json:"attempt,omitempty"`
+	IsHandlerError bool               `json:"isHandlerError,omitempty"`
+	RetryAfterMs   *int64             `json:"retryAfterMs,omitempty"`
+	TraceParent    string             `json:"traceparent,omitempty"`
+	Report         *jobrow.Report     `json:"report,omitempty"`
+	Amendments     []jobrow.Amendment `json:"amendments,omitempty"`
+	Delivery       *jobrow.Delivery   `json:"delivery,omitempty"`
+	Ack            *jobrow.Ack        `json:"ack,omitempty"`
 
 	Scanned   int       `json:"scanned,omitempty"`
 	Mark      sweep.Row `json:"mark,omitzero"`

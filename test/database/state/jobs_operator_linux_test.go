@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/proctest"
 )
 
@@ -76,12 +76,12 @@ func (b *bank) plant(key, column string) {
 }
 
 // plantedJob returns a job that is due after some time, and whose result logs "done ID".
-func plantedJob(id string, in time.Duration) jobs.Entry {
-	return jobs.Entry{Token: "1-" + id, Name: "work", At: time.Now().Add(in).UnixMilli(), Args: toJSON(accountOrder{ID: id, To: "secret-payee"})}
+func plantedJob(id string, in time.Duration) jobrow.Entry {
+	return jobrow.Entry{Token: "1-" + id, Name: "work", At: time.Now().Add(in).UnixMilli(), Args: toJSON(accountOrder{ID: id, To: "secret-payee"})}
 }
 
 // failedJob returns a job that has failed for half an hour, and has a long backoff.
-func failedJob(id, text string) jobs.Entry {
+func failedJob(id, text string) jobrow.Entry {
 	e := plantedJob(id, 30*time.Minute)
 	e.Tries, e.Error, e.FailedAt = 11, text, time.Now().Add(-30*time.Minute).UnixMilli()
 	return e
@@ -163,8 +163,8 @@ func (b *bank) repairRenamedJob() {
 
 func (b *bank) repairMessage() {
 	now := time.Now().UnixMilli()
-	mistyped := jobs.Entry{Token: "1-mistyped", Name: "kredit", To: "account/payee", At: now, Stamp: now}
-	behind := jobs.Entry{Token: "1-behind", Name: "credit", To: "account/payee", At: now, Stamp: now, Args: toJSON("behind")}
+	mistyped := jobrow.Entry{Token: "1-mistyped", Name: "kredit", To: "account/payee", At: now, Stamp: now}
+	behind := jobrow.Entry{Token: "1-behind", Name: "credit", To: "account/payee", At: now, Stamp: now, Args: toJSON("behind")}
 	b.plant("payer", columnWith("", mistyped, behind))
 	b.want("job retry account/payer", 0, "account/payer: retried")
 	b.wantSoon("job list account/payer --failing", `kredit +account/payee +1-mistyped +failed`)
@@ -195,7 +195,7 @@ func (b *bank) meetMistakes() {
 
 // readPages lists more jobs than fit into a page: in many rows, and in one.
 func (b *bank) readPages() {
-	var entries []jobs.Entry
+	var entries []jobrow.Entry
 	for i := range 1500 {
 		entries = append(entries, plantedJob(fmt.Sprint("paged-", i), time.Hour))
 		entries[i].Name = "paged"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/proctest"
 )
 
@@ -51,11 +51,11 @@ func (d *timed) schedule(o options) string {
 	return entries[len(entries)-1].Token
 }
 
-// rowHeader is the JSON of a header. Unlike jobs.ParseHeader, the tests decode it strictly.
+// rowHeader is the JSON of a header. Unlike jobrow.ParseHeader, the tests decode it strictly.
 type rowHeader struct {
-	Entries  []jobs.Entry `json:"jobs"`
-	Receipts []string     `json:"receipts"`
-	Floor    int64        `json:"floor"`
+	Entries  []jobrow.Entry `json:"jobs"`
+	Receipts []string       `json:"receipts"`
+	Floor    int64          `json:"floor"`
 }
 
 func (h rowHeader) isEmpty() bool { return len(h.Entries) == 0 && len(h.Receipts) == 0 && h.Floor == 0 }
@@ -104,7 +104,7 @@ func (s *session) wantEqual(what string, got, want any) {
 	wantJSON(s.t, what, toJSON(got), want)
 }
 
-func tokensOf(entries []jobs.Entry) (tokens []string) {
+func tokensOf(entries []jobrow.Entry) (tokens []string) {
 	for _, e := range entries {
 		tokens = append(tokens, e.Token)
 	}
@@ -117,13 +117,13 @@ func toJSON(value any) json.RawMessage {
 }
 
 // columnWith returns a column with entries, as another release would store it.
-func columnWith(rest string, entries ...jobs.Entry) string {
+func columnWith(rest string, entries ...jobrow.Entry) string {
 	return fmt.Sprintf("j%s\n%s", toJSON(rowHeader{Entries: entries, Receipts: []string{}}), rest)
 }
 
 // storedJob returns a job of an earlier owner. at is in Unix seconds.
-func storedJob(token, name string, at int64) jobs.Entry {
-	return jobs.Entry{Token: token, Name: name, At: at * 1000}
+func storedJob(token, name string, at int64) jobrow.Entry {
+	return jobrow.Entry{Token: token, Name: name, At: at * 1000}
 }
 
 // agentCall is a call of the agent, whose value is the whole reply.
@@ -170,7 +170,7 @@ func (d *timed) runWithoutHandler(token string) {
 	r.wantSuccess()
 }
 
-func (d *timed) amend(amendments ...jobs.Amendment) agentCall {
+func (d *timed) amend(amendments ...jobrow.Amendment) agentCall {
 	d.t.Helper()
 	return d.request(frame{Op: "amend", Amendments: amendments})
 }
@@ -234,24 +234,24 @@ func (a *attempt) abort() {
 const sender = "shop/a/é"
 
 // message returns the message "do" with the receiver's change.
-func message(token string, stamp int64, script ...step) jobs.Entry {
-	return jobs.Entry{Token: token, Name: "do", At: stamp, Stamp: stamp, Args: toJSON(append([]step{}, script...))}
+func message(token string, stamp int64, script ...step) jobrow.Entry {
+	return jobrow.Entry{Token: token, Name: "do", At: stamp, Stamp: stamp, Args: toJSON(append([]step{}, script...))}
 }
 
 // adding returns a message that appends its own token.
-func adding(token string, stamp int64) jobs.Entry { return message(token, stamp, appendItem(token)) }
+func adding(token string, stamp int64) jobrow.Entry { return message(token, stamp, appendItem(token)) }
 
-func (d *timed) deliver(messages ...jobs.Entry) agentCall {
+func (d *timed) deliver(messages ...jobrow.Entry) agentCall {
 	d.t.Helper()
-	return d.post(jobs.Delivery{Messages: messages})
+	return d.post(jobrow.Delivery{Messages: messages})
 }
 
-func (d *timed) forget(messages ...jobs.Entry) {
+func (d *timed) forget(messages ...jobrow.Entry) {
 	d.t.Helper()
-	d.post(jobs.Delivery{IsForget: true, Messages: messages}).wantApplied(len(messages))
+	d.post(jobrow.Delivery{IsForget: true, Messages: messages}).wantApplied(len(messages))
 }
 
-func (d *timed) post(delivery jobs.Delivery) agentCall {
+func (d *timed) post(delivery jobrow.Delivery) agentCall {
 	d.t.Helper()
 	delivery.From, delivery.To = sender, d.kind+"/"+d.key()
 	for i := range delivery.Messages {
@@ -260,14 +260,14 @@ func (d *timed) post(delivery jobs.Delivery) agentCall {
 	return d.request(frame{Op: "receive", Delivery: &delivery})
 }
 
-func (r agentCall) ack() jobs.Ack {
+func (r agentCall) ack() jobrow.Ack {
 	r.t.Helper()
-	var reply struct{ Ack jobs.Ack }
+	var reply struct{ Ack jobrow.Ack }
 	r.decode(&reply)
 	return reply.Ack
 }
 
-func (r agentCall) wantAck(want jobs.Ack) {
+func (r agentCall) wantAck(want jobrow.Ack) {
 	r.t.Helper()
 	if got := r.ack(); got != want {
 		r.t.Fatalf("got the ack %+v, want %+v", got, want)
@@ -276,7 +276,7 @@ func (r agentCall) wantAck(want jobs.Ack) {
 
 func (r agentCall) wantApplied(n int) {
 	r.t.Helper()
-	r.wantAck(jobs.Ack{Applied: n})
+	r.wantAck(jobrow.Ack{Applied: n})
 }
 
 // wantStopAt checks that a delivery has failed after some messages.
@@ -289,7 +289,7 @@ func (r agentCall) wantStopAt(applied int, failure string, isHandlerError bool) 
 }
 
 // reports returns the reports for the session's key and epoch that the agent has got so far.
-func (d *timed) reports() (reports []jobs.Report) {
+func (d *timed) reports() (reports []jobrow.Report) {
 	for _, f := range d.agent.callsOf("stored") {
 		if f.Key == d.key() && f.Epoch == d.epoch && f.Report != nil {
 			reports = append(reports, *f.Report)
@@ -308,7 +308,7 @@ func (d *timed) awaitReports() {
 // own results have removed.
 func (d *timed) wantKnown(finished ...string) {
 	d.t.Helper()
-	known := map[string]jobs.Entry{}
+	known := map[string]jobrow.Entry{}
 	for _, report := range d.reports() {
 		if report.IsWhole {
 			clear(known)
@@ -326,7 +326,7 @@ func (d *timed) wantKnown(finished ...string) {
 	for _, token := range finished {
 		delete(known, token)
 	}
-	want := map[string]jobs.Entry{}
+	want := map[string]jobrow.Entry{}
 	for _, e := range d.header().Entries {
 		if !e.IsMessage() {
 			e.Args, e.Error = nil, ""

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 // argumentTraps check that no arguments can harm a row or the link, and the limit on nesting.
@@ -39,9 +39,9 @@ func (d *timed) wantInColumn(text []byte) {
 // A library that only stores, amends and reports an entry must not alter what another language has written.
 func argumentsStayExact(d *timed) {
 	args := json.RawMessage(`{"id":1234567890123456789,"price":1.10,"args":["]}",{"args":0.10000000000000000001}]}`)
-	d.putColumn(columnWith("", jobs.Entry{Token: "1-a", Name: "do", To: "wallet/1", At: soon * 1000, Stamp: 1, Args: args}))
+	d.putColumn(columnWith("", jobrow.Entry{Token: "1-a", Name: "do", To: "wallet/1", At: soon * 1000, Stamp: 1, Args: args}))
 	d.add("a").wantItems("a")
-	d.amend(jobs.Amendment{Token: "1-a", Tries: 1, Error: `"args":[`}).wantSuccess()
+	d.amend(jobrow.Amendment{Token: "1-a", Tries: 1, Error: `"args":[`}).wantSuccess()
 	d.wantInColumn(args)
 	d.awaitReports()
 	for _, report := range d.reports() {
@@ -53,18 +53,18 @@ func argumentsStayExact(d *timed) {
 
 // Only the message fails, and a handler that does not read its arguments still drops it.
 func unreadableArguments(d *timed) {
-	overflow := jobs.Entry{Token: "1-a", Name: "do", Stamp: 1, Args: json.RawMessage(`[["add",1e999]]`)}
+	overflow := jobrow.Entry{Token: "1-a", Name: "do", Stamp: 1, Args: json.RawMessage(`[["add",1e999]]`)}
 	d.deliver(overflow).wantStopAt(0, "1e999", true)
 	for i, args := range []json.RawMessage{overflow.Args, nested(9000), json.RawMessage(strings.Repeat("7", 5000))} {
-		d.deliver(jobs.Entry{Token: fmt.Sprint("2-", i), Name: "sign", Stamp: 1, Args: args}).wantApplied(1)
+		d.deliver(jobrow.Entry{Token: fmt.Sprint("2-", i), Name: "sign", Stamp: 1, Args: args}).wantApplied(1)
 	}
 }
 
 func deepStoredArguments(d *timed) {
 	args := nested(9000)
-	d.putColumn(columnWith("", jobs.Entry{Token: "1-a", Name: "do", To: "wallet/1", At: soon * 1000, Stamp: 1, Args: args}))
+	d.putColumn(columnWith("", jobrow.Entry{Token: "1-a", Name: "do", To: "wallet/1", At: soon * 1000, Stamp: 1, Args: args}))
 	d.add("a").wantItems("a")
-	d.amend(jobs.Amendment{Token: "1-a", Tries: 1}).wantSuccess()
+	d.amend(jobrow.Amendment{Token: "1-a", Tries: 1}).wantSuccess()
 	d.wantInColumn(args)
 }
 

@@ -3,7 +3,7 @@ package state
 import (
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 // jobAlarmTraps check that a stored entry always has an alarm.
@@ -71,7 +71,7 @@ func jobAlarmEarlier(d *timed) {
 	d.schedule(options{"at": soon})
 	d.wantAlarm(soon)
 	d.fire().wantNext(soon)
-	d.amend(jobs.Amendment{Token: token, At: past * 1000}).wantSuccess()
+	d.amend(jobrow.Amendment{Token: token, At: past * 1000}).wantSuccess()
 	d.wantAlarm(past)
 }
 
@@ -215,8 +215,8 @@ func reportFollowsWrite(d *timed) {
 }
 
 func reportsLoad(d *timed) {
-	job := jobs.Entry{Token: "0-a", Name: "work", ID: "a", At: soon * 1000, Args: toJSON(1), Tries: 2, Error: "failed"}
-	pending := jobs.Entry{Token: "0-b", Name: "do", At: past * 1000, Args: toJSON(2), To: "wallet/1", Stamp: 5}
+	job := jobrow.Entry{Token: "0-a", Name: "work", ID: "a", At: soon * 1000, Args: toJSON(1), Tries: 2, Error: "failed"}
+	pending := jobrow.Entry{Token: "0-b", Name: "do", At: past * 1000, Args: toJSON(2), To: "wallet/1", Stamp: 5}
 	d.insertKey("1", columnWith(`{"items":["a"]}`, job, pending))
 	for epoch := 1; epoch <= 2; epoch++ {
 		d = d.under(epoch)

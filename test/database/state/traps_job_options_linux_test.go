@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 // jobOptionTraps check jobs across releases, with the other options and calls, and in unit tests.
@@ -51,7 +51,7 @@ func refusesHeader(variant string) func(*session) {
 // The release for a rollback serves the keys, and their jobs and messages wait with their alarms.
 func keepsUnknownEntries(variant string) func(*session) {
 	return withLink(variant, func(d *timed) {
-		entries := []jobs.Entry{
+		entries := []jobrow.Entry{
 			{Token: "0-a", Name: "work", ID: "a", At: past * 1000, Args: toJSON([]any{1 << 40, "é", nil}), Tries: 2, Error: "failed"},
 			{Token: "0-b", Name: "do", At: soon * 1000, To: "wallet/1", Stamp: 5, Sent: true},
 		}
@@ -100,9 +100,9 @@ func stepWithoutAlarm(d *timed) {
 // A key with only jobs is listed. A message that has arrived is not, and neither is a deleted receiver.
 func listsJobs(d *timed) {
 	d.insertKey("failing", columnWith(`{"items":["a"]}`,
-		jobs.Entry{Token: "0-a", Name: "work", ID: "a", At: soon * 1000, Tries: 11, Error: "declined"},
-		jobs.Entry{Token: "0-b", Name: "do", At: past * 1000, To: "wallet/1", Stamp: 5, Sent: true},
-		jobs.Entry{Token: "0-c", Name: "do", At: past * 1000, To: "wallet/2", Stamp: 5}))
+		jobrow.Entry{Token: "0-a", Name: "work", ID: "a", At: soon * 1000, Tries: 11, Error: "declined"},
+		jobrow.Entry{Token: "0-b", Name: "do", At: past * 1000, To: "wallet/1", Stamp: 5, Sent: true},
+		jobrow.Entry{Token: "0-c", Name: "do", At: past * 1000, To: "wallet/2", Stamp: 5}))
 	d.insertKey("gone", "j{\"jobs\":[],\"receipts\":[],\"floor\":5}\n")
 	d.insertKey("only-job", columnWith("", storedJob("0-a", "work", later)))
 	d.insertKey("plain", `{"items":["b"]}`)
@@ -117,7 +117,7 @@ func listsJobs(d *timed) {
 
 func sweepsJobs(d *timed) {
 	d.insertKey("job", columnWith("", storedJob("0-a", "work", soon)))
-	d.insertKey("message", columnWith(`{"items":[]}`, jobs.Entry{Token: "0-a", Name: "do", At: past * 1000, To: "wallet/1", Stamp: 5}))
+	d.insertKey("message", columnWith(`{"items":[]}`, jobrow.Entry{Token: "0-a", Name: "do", At: past * 1000, To: "wallet/1", Stamp: 5}))
 	d.insertKey("plain", `{"items":[]}`)
 	d.insertKey("receiver", "j{\"jobs\":[],\"receipts\":[\"0-a\"],\"floor\":5}\n{\"items\":[]}")
 	d.do("sweep").wantValue(2)
@@ -130,8 +130,8 @@ func sweepsJobs(d *timed) {
 func recordsFailures(d *timed) {
 	d.change(scheduleID("a"), sendScript("wallet", "1")).wantSuccess()
 	entries := d.header().Entries
-	t, want := tokensOf(entries), new(jobs.Header).With(entries[0]).With(entries[1])
-	for _, amendments := range [][]jobs.Amendment{
+	t, want := tokensOf(entries), new(jobrow.Header).With(entries[0]).With(entries[1])
+	for _, amendments := range [][]jobrow.Amendment{
 		{{Token: t[0], Suspects: new(7), FailedAt: past * 1000}, {Token: t[1], FailedAt: past * 1000}},
 		{{Token: t[0], Tries: 1}},
 		{{Token: t[0], Suspects: new(0)}, {Token: t[1], Sent: true}},

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 // jobPolicyTraps check a job's policy, the delay that it chooses, its token and its trace.
@@ -73,7 +73,7 @@ func reportsUpdate(d *timed) {
 	a := d.begin(token)
 	a.update(appendItem("a")).wantItems("a")
 	d.awaitReports()
-	if !slices.ContainsFunc(d.reports(), func(r jobs.Report) bool { return r.Updated == token }) {
+	if !slices.ContainsFunc(d.reports(), func(r jobrow.Report) bool { return r.Updated == token }) {
 		d.t.Fatalf("got the reports %+v, want one with the update of %s", d.reports(), token)
 	}
 	a.end().wantSuccess()
@@ -83,7 +83,7 @@ func reportsUpdate(d *timed) {
 func scheduleReturnsToken(d *timed) {
 	d.change(step{"keepToken"}).wantSuccess()
 	token := d.onlyEntry().Token
-	d.amend(jobs.Amendment{Token: token, Tries: 1}).wantSuccess()
+	d.amend(jobrow.Amendment{Token: token, Tries: 1}).wantSuccess()
 	d.change(step{"keepToken"}).wantItems(token, token)
 }
 

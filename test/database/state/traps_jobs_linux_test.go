@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 // jobTraps check the options jobs and messages: a stored job runs until one result is committed
@@ -53,7 +53,7 @@ func jobRuns(d *timed) {
 	if !tokenOfEpoch7.MatchString(token) {
 		d.t.Fatalf("got the token %q, want one like %s", token, tokenOfEpoch7)
 	}
-	d.wantEqual("the job", d.onlyEntry(), jobs.Entry{Token: token, Name: "work", ID: "x", At: past * 1000, Args: toJSON(args)})
+	d.wantEqual("the job", d.onlyEntry(), jobrow.Entry{Token: token, Name: "work", ID: "x", At: past * 1000, Args: toJSON(args)})
 	d.wantWrites(1)
 
 	a := d.awaitAttempt(d.request(frame{Op: "run", Token: token, Attempt: 3}))
@@ -65,7 +65,7 @@ func jobRuns(d *timed) {
 	d.runWithoutHandler(token)
 }
 
-func (s *session) onlyEntry() jobs.Entry {
+func (s *session) onlyEntry() jobrow.Entry {
 	s.t.Helper()
 	entries := s.header().Entries
 	if len(entries) != 1 {
@@ -238,7 +238,7 @@ func jobOfMovedKey(d *timed) {
 	d.wantStored("a")
 }
 
-// The library has the rules of [jobs.Header.Amended].
+// The library has the rules of [jobrow.Header.Amended].
 func amendsJob(d *timed) {
 	d.change(appendItem("a"), schedule(options{"id": "a", "args": 1}), scheduleID("b"), sendScript("wallet", "1"), sendScript("wallet", "2")).wantSuccess()
 	entries := d.header().Entries
@@ -246,11 +246,11 @@ func amendsJob(d *timed) {
 		d.t.Fatalf("got the entries %+v, want four", entries)
 	}
 	t, stamp := tokensOf(entries), entries[2].Stamp
-	want := new(jobs.Header)
+	want := new(jobrow.Header)
 	for _, e := range entries {
 		want = want.With(e)
 	}
-	for i, amendments := range [][]jobs.Amendment{
+	for i, amendments := range [][]jobrow.Amendment{
 		{{Token: t[0], Tries: 1, At: soon * 1000, Error: "failed"}, {Token: t[2], Tries: 2, Error: "refused", Stamp: stamp + 5}},
 		{{Token: t[0], Tries: 2}, {Token: t[2], Stamp: stamp + 1}, {Token: "gone", Tries: 1}},
 		{{Token: t[2], Sent: true, At: later * 1000}, {Token: t[3], Remove: true}},
@@ -267,8 +267,8 @@ func amendsJob(d *timed) {
 // The agent takes a reported removal as proof that an operator's drop has prevented the job's result.
 func lateDrop(d *timed) {
 	d.change(appendItem("a"), scheduleID("b")).wantSuccess()
-	d.amend(jobs.Amendment{Token: "finished", Remove: true}).wantSuccess()
-	d.amend(jobs.Amendment{Token: "finished", Tries: 1}).wantSuccess()
+	d.amend(jobrow.Amendment{Token: "finished", Remove: true}).wantSuccess()
+	d.amend(jobrow.Amendment{Token: "finished", Tries: 1}).wantSuccess()
 	d.awaitReports()
 	for _, report := range d.reports() {
 		if len(report.Removed) > 0 {
@@ -280,7 +280,7 @@ func lateDrop(d *timed) {
 func lateAmendment(d *timed) {
 	token := d.schedule(options{})
 	d.do("delete").wantSuccess()
-	d.amend(jobs.Amendment{Token: token, Tries: 1, At: soon * 1000, Error: "failed"}).wantSuccess()
+	d.amend(jobrow.Amendment{Token: token, Tries: 1, At: soon * 1000, Error: "failed"}).wantSuccess()
 	if got := d.stored().value; got.Valid {
 		d.t.Fatalf("got the column %q, want NULL", got.String)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 // keyTraps check the second argument of a change, and its limits.
@@ -66,8 +66,8 @@ func invalidSchedule(d *timed) {
 		step{"scheduleBare", "unknown"}, step{"scheduleBare", "toString"}, step{"scheduleBare", nil}, step{"scheduleSet", "a"},
 		schedule(options{"id": 7}), schedule(options{"delay": 60}), cancelJob(7), cancelJob(nil),
 		schedule(options{"at": "tomorrow"}), schedule(options{"at": soon / 1000}), schedule(options{"at": soon * 1000}))
-	d.wantRefused(isTooLarge, scheduleID(strings.Repeat("é", jobs.IDBytesMax/2+1)))
-	d.schedule(options{"id": strings.Repeat("x", jobs.IDBytesMax)})
+	d.wantRefused(isTooLarge, scheduleID(strings.Repeat("é", jobrow.IDBytesMax/2+1)))
+	d.schedule(options{"id": strings.Repeat("x", jobrow.IDBytesMax)})
 }
 
 // A message that no key can receive would wait for ever.
@@ -76,7 +76,7 @@ func invalidSend(d *timed) {
 		sendScript("", "1"), sendScript("wallet/1", "1"), sendScript("wallet", ""), sendScript("wallet", "a\x00"),
 		step{"send", "wallet", 7, "do", nil}, step{"send", "wallet", "1", "", nil}, step{"sendSet"})
 	d.wantRefused(isTooLarge,
-		sendScript("wallet", strings.Repeat("é", 257)), step{"send", "wallet", "1", strings.Repeat("x", jobs.NameBytesMax+1), nil})
+		sendScript("wallet", strings.Repeat("é", 257)), step{"send", "wallet", "1", strings.Repeat("x", jobrow.NameBytesMax+1), nil})
 }
 
 // A schedule that has thrown has replaced nothing.
@@ -132,27 +132,27 @@ func keyWithoutOptions(d *timed) {
 const quotes = len(`""`)
 
 func argsSize(d *timed) {
-	d.wantRefused(isTooLarge, step{"scheduleLarge", jobs.ArgsBytesMax - quotes + 1}, step{"sendLarge", jobs.ArgsBytesMax - quotes + 1})
-	d.change(step{"scheduleLarge", jobs.ArgsBytesMax - quotes}, step{"sendLarge", jobs.ArgsBytesMax - quotes}).wantSuccess()
+	d.wantRefused(isTooLarge, step{"scheduleLarge", jobrow.ArgsBytesMax - quotes + 1}, step{"sendLarge", jobrow.ArgsBytesMax - quotes + 1})
+	d.change(step{"scheduleLarge", jobrow.ArgsBytesMax - quotes}, step{"sendLarge", jobrow.ArgsBytesMax - quotes}).wantSuccess()
 }
 
 // The header has its own limit. Beyond it, a key still takes each change that adds no entry.
 func headerSize(d *timed) {
-	large := step{"scheduleLarge", jobs.ArgsBytesMax - quotes}
-	fitting := slices.Repeat([]step{large}, jobs.EntriesBytesMax/jobs.ArgsBytesMax-1)
-	d.change(append(fitting, appendItem(strings.Repeat("x", 2*jobs.ArgsBytesMax)))...).wantSuccess()
+	large := step{"scheduleLarge", jobrow.ArgsBytesMax - quotes}
+	fitting := slices.Repeat([]step{large}, jobrow.EntriesBytesMax/jobrow.ArgsBytesMax-1)
+	d.change(append(fitting, appendItem(strings.Repeat("x", 2*jobrow.ArgsBytesMax)))...).wantSuccess()
 	d.wantRefused(isTooLarge, large)
 
 	token := d.header().Entries[0].Token
-	d.amend(jobs.Amendment{Token: token, Tries: 1, Error: strings.Repeat("x", 2*jobs.ArgsBytesMax)}).wantSuccess()
+	d.amend(jobrow.Amendment{Token: token, Tries: 1, Error: strings.Repeat("x", 2*jobrow.ArgsBytesMax)}).wantSuccess()
 	d.wantRefused(isTooLarge, sendScript("wallet", "1"))
 	d.add("a").wantSuccess()
 }
 
 // A full key still takes the work that can empty it, up to a higher bound.
 func fullHeaderFinishes(d *timed) {
-	const perMiB = jobs.EntriesBytesMax / jobs.ArgsBytesMax
-	large := step{"sendLarge", jobs.ArgsBytesMax - quotes}
+	const perMiB = jobrow.EntriesBytesMax / jobrow.ArgsBytesMax
+	large := step{"sendLarge", jobrow.ArgsBytesMax - quotes}
 	token := d.schedule(options{"id": "a"})
 	d.schedule(options{"id": "b"})
 	d.change(slices.Repeat([]step{large}, perMiB-1)...).wantSuccess()
@@ -183,7 +183,7 @@ func retryKeepsToken(d *timed) {
 		token := d.schedule(options{"id": "a", "args": args})
 		a := d.begin(token)
 		a.throw(throwError).wantFailure(soldOut, true)
-		d.amend(jobs.Amendment{Token: token, Tries: 1, Error: "sold out"}).wantSuccess()
+		d.amend(jobrow.Amendment{Token: token, Tries: 1, Error: "sold out"}).wantSuccess()
 		var job struct{ Token string }
 		if err := json.Unmarshal(a.job, &job); err != nil {
 			d.t.Fatal(err)
@@ -201,12 +201,12 @@ func retryKeepsToken(d *timed) {
 	}
 
 	// The record of a start is no failure. After a crash, the runner also stores an error, but counts no attempt.
-	keepsTokenAfter := func(amendment jobs.Amendment) bool {
+	keepsTokenAfter := func(amendment jobrow.Amendment) bool {
 		amendment.Token = d.schedule(options{"id": "b"})
 		d.amend(amendment).wantSuccess()
 		defer func() { d.change(cancelJob("b")).wantSuccess() }()
-		return jobs.IdempotencyKey(d.schedule(options{"id": "b"})) == amendment.Token
+		return jobrow.IdempotencyKey(d.schedule(options{"id": "b"})) == amendment.Token
 	}
-	d.wantEqual("the replacement of a running job keeps its token", keepsTokenAfter(jobs.Amendment{Suspects: new(7)}), false)
-	d.wantEqual("a retry keeps its token after a crash", keepsTokenAfter(jobs.Amendment{Suspects: new(7), Error: "crashed"}), true)
+	d.wantEqual("the replacement of a running job keeps its token", keepsTokenAfter(jobrow.Amendment{Suspects: new(7)}), false)
+	d.wantEqual("a retry keeps its token after a crash", keepsTokenAfter(jobrow.Amendment{Suspects: new(7), Error: "crashed"}), true)
 }

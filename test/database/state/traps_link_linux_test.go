@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/berth/berth/internal/sweep"
+	"github.com/berth/berth/internal/keywork/sweep"
 )
 
 // linkTraps check that a copy serves a read only while the agent says that it is current, and sweep.

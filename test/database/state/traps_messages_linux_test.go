@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 // messageTraps check both ends of a message.
@@ -45,7 +45,7 @@ func sendsMessage(d *timed) {
 	if !tokenOfEpoch7.MatchString(got.Token) || min(got.At, got.Stamp) < before || max(got.At, got.Stamp) > after {
 		d.t.Fatalf("got the entry %+v, want a token of its epoch, and times from %d to %d", got, before, after)
 	}
-	d.wantEqual("the message", got, jobs.Entry{Token: got.Token, Name: "debit", At: got.At, Args: toJSON(5), To: "wallet/a/é%41", Stamp: got.Stamp})
+	d.wantEqual("the message", got, jobrow.Entry{Token: got.Token, Name: "debit", At: got.At, Args: toJSON(5), To: "wallet/a/é%41", Stamp: got.Stamp})
 	d.wantEqual("the alarm", d.agent.alarm(), got.At)
 	d.wantWrites(1)
 }
@@ -66,7 +66,7 @@ func senderDeleted(d *timed) {
 
 // A delivery is one write, which needs no alarm.
 func receivesMessages(d *timed) {
-	signature := jobs.Entry{Token: "c", Name: "sign", At: 5, Stamp: 5}
+	signature := jobrow.Entry{Token: "c", Name: "sign", At: 5, Stamp: 5}
 	d.deliver(adding("a", 7), adding("b", 6), signature).wantApplied(3)
 	d.wantRow(nil, "a", "b", "shop", "a/é")
 	d.wantReceipts(0, "a", "b", "c")
@@ -90,12 +90,12 @@ func deliveryAppliesNothing(d *timed) {
 	d.wantWrites(2)
 
 	d = d.under(2)
-	d.deliver(adding("late", 4)).wantAck(jobs.Ack{Floor: 4})
-	d.deliver(jobs.Entry{Token: "b", Name: "newer", At: 6, Stamp: 6}).wantStopAt(0, "newer", false)
+	d.deliver(adding("late", 4)).wantAck(jobrow.Ack{Floor: 4})
+	d.deliver(jobrow.Entry{Token: "b", Name: "newer", At: 6, Stamp: 6}).wantStopAt(0, "newer", false)
 	d.deliver(message("b", 6, throwError)).wantStopAt(0, "sold out", true)
 	d.wantWrites(2)
 	d.deliver(adding("a", 5)).wantApplied(1)
-	d.deliver(adding("a", 5), adding("late", 4)).wantAck(jobs.Ack{Applied: 1, Floor: 4})
+	d.deliver(adding("a", 5), adding("late", 4)).wantAck(jobrow.Ack{Applied: 1, Floor: 4})
 	d.wantWrites(3)
 }
 
@@ -103,7 +103,7 @@ func deliveryAppliesNothing(d *timed) {
 func staleReceiver(d *timed) {
 	d.deliver(adding("a", 5)).wantApplied(1)
 	d.under(2).deliver(adding("b", 6)).wantApplied(1)
-	d.post(jobs.Delivery{IsForget: true, Messages: []jobs.Entry{adding("b", 6)}}).wantNoneApplied()
+	d.post(jobrow.Delivery{IsForget: true, Messages: []jobrow.Entry{adding("b", 6)}}).wantNoneApplied()
 	d.wantReceipts(0, "a", "b")
 }
 
@@ -115,7 +115,7 @@ func burstSharesWrites(d *timed) {
 	calls := []agentCall{d.deliver(adding("first", 5))}
 	write.await()
 	failing := d.deliver(message("failing", 5, appendItem("lost"), throwError))
-	calls = append(calls, d.post(jobs.Delivery{IsForget: true, Messages: []jobs.Entry{adding("forgotten", 4)}}))
+	calls = append(calls, d.post(jobrow.Delivery{IsForget: true, Messages: []jobrow.Entry{adding("forgotten", 4)}}))
 	for i := range burst {
 		calls = append(calls, d.deliver(message(fmt.Sprint(i), 5, appendItem("x"))))
 	}
@@ -152,7 +152,7 @@ func (r agentCall) wantNoneApplied() {
 
 // The later message must not overtake.
 func replyWithoutAlarm(d *timed) {
-	messages := []jobs.Entry{message("a", 5, appendItem("a"), sendScript("shop", "1")), adding("b", 6)}
+	messages := []jobrow.Entry{message("a", 5, appendItem("a"), sendScript("shop", "1")), adding("b", 6)}
 	d.agent.replyTo("alarm", noLeader)
 	d.deliver(messages...).wantNoneApplied()
 	d.get().wantItems()
@@ -196,14 +196,14 @@ func receiverDeleted(d *timed) {
 	d.deliver(adding("a", 5)).wantApplied(1)
 	d.forget(adding("a", 5))
 	d.change(deleteKey).wantItems()
-	d.under(2).deliver(adding("a", 5)).wantAck(jobs.Ack{Floor: 5})
+	d.under(2).deliver(adding("a", 5)).wantAck(jobrow.Ack{Floor: 5})
 	d.wantRow(nil)
 }
 
 // A message below the floor holds up the later ones, until it has a new stamp.
 func belowFloor(d *timed) {
 	d.forget(adding("other", 100))
-	d.deliver(adding("a", 101), adding("b", 5), adding("c", 200)).wantAck(jobs.Ack{Applied: 1, Floor: 100})
+	d.deliver(adding("a", 101), adding("b", 5), adding("c", 200)).wantAck(jobrow.Ack{Applied: 1, Floor: 100})
 	d.deliver(adding("b", 102), adding("c", 200)).wantApplied(2)
 	d.deliver(adding("b", 5)).wantApplied(1)
 	d.wantRow(nil, "a", "b", "c")
@@ -222,7 +222,7 @@ func receiverThrows(how step, failure string) func(*timed) {
 // During a rollout, the receiver soon has the name. So this gets the short backoff.
 func unknownMessage(d *timed) {
 	for _, name := range []string{"newer", "toString"} {
-		unknown := jobs.Entry{Token: "b", Name: name, At: 6, Stamp: 6}
+		unknown := jobrow.Entry{Token: "b", Name: name, At: 6, Stamp: 6}
 		d.deliver(adding("a", 5), unknown, adding("c", 7)).wantStopAt(1, name, false)
 	}
 	d.wantRow(nil, "a")
@@ -230,8 +230,8 @@ func unknownMessage(d *timed) {
 }
 
 func tooManyReceipts(d *timed) {
-	full := rowHeader{Entries: []jobs.Entry{}}
-	for i := range jobs.ReceiptsMax - 1 {
+	full := rowHeader{Entries: []jobrow.Entry{}}
+	for i := range jobrow.DeliveryRecordsMax - 1 {
 		full.Receipts = append(full.Receipts, fmt.Sprint(i))
 	}
 	d.insertKey("1", fmt.Sprintf("j%s\n", toJSON(full)))

@@ -7,8 +7,8 @@
 package link
 
 import (
-	"github.com/berth/berth/internal/jobs"
-	"github.com/berth/berth/internal/sweep"
+	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/placement"
 )
 
@@ -88,15 +88,15 @@ type Frame struct {
 	Mark      sweep.Row `json:"mark,omitzero"`
 	IsWritten bool      `json:"isWritten,omitempty"` // the result of OpWriteMark
 
-	JobsAt         int64            `json:"jobsAt,omitempty"` // like At, for the earliest job or message
-	Report         *jobs.Report     `json:"report,omitempty"`
-	Token          string           `json:"token,omitempty"`
-	Attempt        int              `json:"attempt,omitempty"`
-	Amendments     []jobs.Amendment `json:"amendments,omitempty"`
-	Delivery       *jobs.Delivery   `json:"delivery,omitempty"`
-	Page           jobs.HeaderPage  `json:"page,omitzero"`
-	Ack            *jobs.Ack        `json:"ack,omitempty"`
-	IsHandlerError bool             `json:"isHandlerError,omitempty"` // Error comes from the user's function
-	RetryAfterMs   *int64           `json:"retryAfterMs,omitempty"`   // with IsHandlerError: the delay that a job has chosen
-	TraceParent    string           `json:"traceparent,omitempty"`    // for OpRun: the span of the attempt
+	JobsAt         int64              `json:"jobsAt,omitempty"` // like At, for the earliest job or message
+	Report         *jobrow.Report     `json:"report,omitempty"`
+	Token          string             `json:"token,omitempty"`
+	Attempt        int                `json:"attempt,omitempty"`
+	Amendments     []jobrow.Amendment `json:"amendments,omitempty"`
+	Delivery       *jobrow.Delivery   `json:"delivery,omitempty"`
+	Page           jobrow.HeaderPage  `json:"page,omitzero"`
+	Ack            *jobrow.Ack        `json:"ack,omitempty"`
+	IsHandlerError bool               `json:"isHandlerError,omitempty"` // Error comes from the user's function
+	RetryAfterMs   *int64             `json:"retryAfterMs,omitempty"`   // with IsHandlerError: the delay that a job has chosen
+	TraceParent    string             `json:"traceparent,omitempty"`    // for OpRun: the span of the attempt
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 // This file passes the agent's calls for jobs and messages to the State that handles them.
@@ -29,7 +29,7 @@ func (s *Server) HasJob(kind, name string) bool {
 	return l == nil || slices.Contains(l.Jobs, name)
 }
 
-// Policy is a [jobs.Policy] as a [Hello] has it.
+// Policy is a [jobrow.Policy] as a [Hello] has it.
 type Policy struct {
 	TimeoutMs  int64 `json:"timeoutMs,omitempty"`
 	MaxRunning int   `json:"maxRunning,omitempty"`
@@ -37,7 +37,7 @@ type Policy struct {
 
 // PolicyOf returns the policy of a kind's jobs with a name. If the service has no State with jobs yet, PolicyOf waits
 // like [Server.Use], because the jobs would otherwise start without their limit.
-func (s *Server) PolicyOf(ctx context.Context, kind, name string) (jobs.Policy, error) {
+func (s *Server) PolicyOf(ctx context.Context, kind, name string) (jobrow.Policy, error) {
 	wanted := Wanted{Kind: kind, HasJobs: true}
 	s.mu.Lock()
 	l := s.choose(wanted, true)
@@ -45,13 +45,13 @@ func (s *Server) PolicyOf(ctx context.Context, kind, name string) (jobs.Policy, 
 	if l == nil {
 		opened, finish, err := s.Use(ctx, wanted, "")
 		if err != nil {
-			return jobs.Policy{}, err
+			return jobrow.Policy{}, err
 		}
 		finish()
 		l = opened
 	}
 	sent := l.Policies[name]
-	policy := jobs.Policy{Timeout: time.Duration(sent.TimeoutMs) * time.Millisecond, MaxRunning: sent.MaxRunning}
+	policy := jobrow.Policy{Timeout: time.Duration(sent.TimeoutMs) * time.Millisecond, MaxRunning: sent.MaxRunning}
 	return policy, policy.Validate()
 }
 
@@ -59,9 +59,9 @@ func (s *Server) PolicyOf(ctx context.Context, kind, name string) (jobs.Policy, 
 func handlerErrorOf(reply Frame) error {
 	err := errors.New(reply.Error)
 	if reply.RetryAfterMs != nil {
-		err = &jobs.RetryError{After: time.Duration(*reply.RetryAfterMs) * time.Millisecond, Err: err}
+		err = &jobrow.RetryError{After: time.Duration(*reply.RetryAfterMs) * time.Millisecond, Err: err}
 	}
-	return &jobs.HandlerError{Err: err}
+	return &jobrow.HandlerError{Err: err}
 }
 
 // CallJobs sends OpRun, OpAmend or OpReceive to the State that handles a kind's jobs and messages.
@@ -101,7 +101,7 @@ func (s *Server) runJob(ctx context.Context, l *Link, call Frame) (Frame, error)
 	case errors.Is(err, errRecalled):
 		ctxtime.Wait(ctx, lastWriteTime)
 	case errors.Is(err, ErrClosed):
-		err = fmt.Errorf("%w: %w", jobs.ErrCrashed, err)
+		err = fmt.Errorf("%w: %w", jobrow.ErrCrashed, err)
 	}
 	return reply, err
 }

@@ -10,12 +10,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/berth/berth/internal/jobs"
+	"github.com/berth/berth/internal/keywork/jobrow"
 )
 
 const (
 	// lineBytesMax limits the size of a frame. The largest is the report of a header with
-	// jobs.FinishingBytesMax of tiny messages, about 40,000, each with the longest error that the runner stores.
+	// jobrow.FinishingBytesMax of tiny messages, about 40,000, each with the longest error that the runner stores.
 	lineBytesMax = 64 << 20
 	// incomingMax limits how many calls of one State the agent handles concurrently.
 	incomingMax = 1 << 16
@@ -146,7 +146,7 @@ func (l *Link) write(conn net.Conn) {
 	for {
 		select {
 		case f := <-l.out:
-			line, err := jobs.MarshalEnvelope(f)
+			line, err := jobrow.MarshalEnvelope(f)
 			if err != nil {
 				return // if the link stayed open, the frame's call would never end
 			}
@@ -167,7 +167,7 @@ func (l *Link) read(lines *bufio.Scanner, handle Handler) error {
 	calls.SetLimit(incomingMax)
 	for lines.Scan() {
 		var f Frame
-		if err := jobs.UnmarshalEnvelope(lines.Bytes(), &f); err != nil {
+		if err := jobrow.UnmarshalEnvelope(lines.Bytes(), &f); err != nil {
 			return err
 		}
 		switch f.Op {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/berth/berth/internal/jobs"
-	"github.com/berth/berth/internal/sweep"
+	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/sweep"
 )
 
 // SweptTable makes the calls of a sweep to the State of a kind that has a deadline or jobs. It implements [sweep.Marks].
@@ -39,7 +39,7 @@ func (t SweptTable) Scan(ctx context.Context, after string) (sweep.Page, Hello, 
 }
 
 // Headers returns the headers of the row that call.Identity names, or else of the page that follows call.Key.
-func (t SweptTable) Headers(ctx context.Context, call Frame) (jobs.HeaderPage, error) {
+func (t SweptTable) Headers(ctx context.Context, call Frame) (jobrow.HeaderPage, error) {
 	call.Op = OpHeaders
 	reply, _, err := t.call(ctx, call)
 	return reply.Page, err
