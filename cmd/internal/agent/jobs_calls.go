@@ -2,11 +2,8 @@ package agent
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
-	"github.com/berth/berth/internal/keywork/jobcalls"
 	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/lookupclient"
@@ -20,32 +17,19 @@ import (
 type linkedTables struct{ run *run }
 
 func (t linkedTables) Headers(ctx context.Context, kind, after string) (jobrow.HeaderPage, error) {
-	page, err := link.SweptTable{Server: t.run.links, Kind: kind}.Headers(ctx, link.Frame{Key: after})
-	return page, t.explain(kind, err)
+	return link.SweptTable{Server: t.run.links, Kind: kind}.Headers(ctx, link.Frame{Key: after})
 }
 
 func (t linkedTables) Header(ctx context.Context, id placement.Identity) (string, error) {
 	page, err := link.SweptTable{Server: t.run.links, Kind: id.Kind}.Headers(ctx, link.Frame{Identity: id.String()})
 	if err != nil || len(page.Headers) == 0 {
-		return "", t.explain(id.Kind, err)
+		return "", err
 	}
 	return page.Headers[0].Text, nil
 }
 
 func (t linkedTables) SweepPage(ctx context.Context, kind, after string) (sweep.Result, error) {
-	result, err := t.run.sweepPage(ctx, kind, after)
-	return result, t.explain(kind, err)
-}
-
-// explain says why the service has no State that can read a kind's rows. It returns any other error as it is.
-func (t linkedTables) explain(kind string, err error) error {
-	switch {
-	case !errors.Is(err, sweep.ErrUnsupported):
-		return err
-	case t.run.links.TakesAlarms(kind):
-		return fmt.Errorf("%w: its berth-state is of release 0.14.0 or earlier", jobcalls.ErrUnsupported)
-	}
-	return fmt.Errorf("%w: its service has no State with jobs, messages or a deadline", jobcalls.ErrUnsupported)
+	return t.run.sweepPage(ctx, kind, after)
 }
 
 // loadForRepair makes the State load a key and report its entries. Behind the agent, an activation alone loads nothing.

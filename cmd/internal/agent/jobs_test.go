@@ -248,7 +248,7 @@ func TestJobs_Sweep(t *testing.T) {
 	})
 }
 
-// 0.14.0 has stored a backoff of up to an hour for a message.
+// An old row can have a backoff of up to an hour for a message.
 func TestMessages_SweepEndsLongBackoff(t *testing.T) {
 	runLab(t, func(l *lab) {
 		d := l.newJobsDatabase()

@@ -80,7 +80,7 @@ func (f *frontend) sendVisit(ctx context.Context, id placement.Identity, v link.
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, visitBytesMax)) // it only explains the status
 	switch {
 	case resp.Header.Get(headerVisit) == "":
-		return fmt.Errorf("its owner takes no visit (status %d): finish the upgrade of the agents first", resp.StatusCode)
+		return fmt.Errorf("its owner has not taken the visit (status %d)", resp.StatusCode)
 	case resp.StatusCode != http.StatusNoContent:
 		return errors.New(strings.TrimSpace(string(text)))
 	}

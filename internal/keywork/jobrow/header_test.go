@@ -25,7 +25,7 @@ func TestHeader_KeepsItsJSON(t *testing.T) {
 	}
 }
 
-// 0.14.0 has stored such arguments. With the three levels around them, they exceed the limit of encoding/json.
+// An old row can have such arguments. With the three levels around them, they exceed the limit of encoding/json.
 func TestHeader_DeepArguments(t *testing.T) {
 	args := strings.Repeat("[", 9998) + `"]\"args\":\\"` + strings.Repeat("]", 9998)
 	text := `{"jobs":[{"t":"1-a","name":"args","at":5,"args":` + args + `,"error":"\"args\":"},` +

@@ -125,10 +125,10 @@ func (a *attempt) recordStart(ctx context.Context, suspects int, hasKilled bool)
 		record.Error, record.FailedAt = shortText(errKilled), a.firstFailure()
 	}
 	record.Tries = tries
-	// If this start kills the process, nothing can store its backoff later.
-	next := retryTime(tries+1, jobBackoffMax)
 	if suspects == 1 {
-		record.At = next.UnixMilli()
+		// The job runs alone, so a crash will count as its failure. A process that the job has killed can store no
+		// backoff, so the record has that backoff in advance.
+		record.At = retryTime(tries+1, jobBackoffMax).UnixMilli()
 	}
 	if err := q.amend(ctx, record); err != nil {
 		return err
@@ -137,12 +137,6 @@ func (a *attempt) recordStart(ctx context.Context, suspects int, hasKilled bool)
 		a.observeFailure(Attempt{Number: tries, Result: Failed, Err: errKilled, Next: time.Now()})
 	}
 	a.tries, a.isRecorded = tries, true
-
-	// A library of 0.14.0 ignores Suspects. Each start must then count as a failure in advance, or a job that kills its
-	// process would never back off.
-	if stored, ok := q.find(a.entry.Token); ok && stored.Suspects != suspects {
-		return q.amend(ctx, jobrow.Amendment{Token: a.entry.Token, Tries: tries + 1, At: next.UnixMilli()})
-	}
 	return nil
 }
 
@@ -206,7 +200,7 @@ func (a *attempt) updateRecord(ctx context.Context, returned <-chan struct{}) {
 
 // awaitRelease handles a job for whose name this release has no handler.
 func (a *attempt) awaitRelease(ctx context.Context) error {
-	// The job has waited since it was due. That time survives a move even if the row cannot store FailedAt.
+	// The job has waited since it was due, which may be long before this attempt.
 	a.failedAt = min(a.firstFailure(), a.entry.At)
 	return a.wait(ctx, Waiting, errUnknownName, nil)
 }

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -27,8 +28,8 @@ const (
 	errorBytesMax = 200
 )
 
-// history is what an activation knows about the first entry of a lane. The row may lack it: a write can fail, the
-// libraries do not report a job's error, and those of 0.14.0 do not store [jobrow.Entry.FailedAt].
+// history is what an activation knows about the first entry of a lane. The row may lack it: a write can fail,
+// and the libraries do not report a job's error.
 type history struct {
 	token    string
 	tries    int
@@ -48,21 +49,9 @@ type history struct {
 
 func (a *attempt) hasFailed() bool { return a.failedAt != 0 || a.entry.Error != "" }
 
-// firstFailure returns the time of the entry's first failure, which is now unless it has failed before.
+// firstFailure returns the time of the entry's first failure, which is now unless an earlier time is known.
 func (a *attempt) firstFailure() int64 {
-	now := time.Now().UnixMilli()
-	switch e := a.entry; {
-	case a.failedAt != 0:
-	case e.FailedAt != 0:
-		a.failedAt = e.FailedAt
-	// 0.14.0 does not store the time, so the next two cases estimate it.
-	case e.IsMessage() && e.Error != "":
-		a.failedAt = min(e.Stamp, now)
-	case !e.IsMessage() && e.Tries > 0: // the delays so far add up to about the next one
-		a.failedAt = now - backoff(e.Tries+1, jobBackoffMax).Milliseconds()
-	default:
-		a.failedAt = now
-	}
+	a.failedAt = cmp.Or(a.failedAt, a.entry.FailedAt, time.Now().UnixMilli())
 	return a.failedAt
 }
 
@@ -117,12 +106,17 @@ func (a *attempt) wait(ctx context.Context, result Result, cause error, suspects
 	a.pause(result, cause)
 	now, reason := time.Now(), shortText(cause)
 	record := jobrow.Amendment{Token: a.entry.Token, Error: reason, FailedAt: a.firstFailure(), Suspects: suspects}
-	// The row may have a backoff that does not apply: one of 0.14.0, or one that was stored for a crash.
-	if stored, _ := a.queue.find(a.entry.Token); stored.At > now.UnixMilli() && !errors.Is(cause, jobrow.ErrCrashed) {
+	stored, isStored := a.queue.find(a.entry.Token)
+	// The record of a start may have a backoff, in case the job kills its process. The process has survived, so that
+	// backoff does not apply.
+	if stored.At > now.UnixMilli() && !errors.Is(cause, jobrow.ErrCrashed) {
 		record.At = now.UnixMilli()
 	}
 	isNewReason := reason != a.reason && reason != a.entry.Error && now.Sub(a.reasonStoredAt) >= reasonInterval
-	if isNewReason || record.At != 0 || suspects != nil {
+	// An old row can have this very error without the time of its first failure. Unless that time is stored, each move
+	// of the key would restart the wait after which the entry is stuck.
+	lacksFailedAt := isStored && stored.FailedAt == 0
+	if isNewReason || lacksFailedAt || record.At != 0 || suspects != nil {
 		if err := a.queue.amend(ctx, record); err != nil {
 			return errors.Join(cause, err)
 		}

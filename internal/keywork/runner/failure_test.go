@@ -60,19 +60,21 @@ func TestStuck_AfterTenMinutes(t *testing.T) {
 		"job's handler": func(w *world) { w.job = failsWith(errHandler); w.schedule(chat, "work", 0) },
 		"job's outage":  func(w *world) { w.job = failsWith(errOutage); w.schedule(chat, "work", 0) },
 		"unknown name":  func(w *world) { w.schedule(chat, "unknown", 0) },
-		"old library": func(w *world) {
-			w.job, w.isOldLibrary = failsWith(errHandler), true
-			w.schedule(chat, "work", 0)
+		"old job without failedAt": func(w *world) {
+			w.job = failsWith(errHandler)
+			old := jobrow.Entry{Token: "0-old", Name: "work", At: 1, Tries: 3, Error: errHandler.Error()}
+			w.change(chat, func(r *row) { r.header = *r.header.With(old) })
+		},
+		"old message without failedAt": func(w *world) {
+			w.deliver = func(context.Context, jobrow.Delivery) (jobrow.Ack, error) { return jobrow.Ack{}, errOutage }
+			old := jobrow.Entry{Token: "0-old", Name: "add", To: wallet, At: 1, Stamp: 1, Error: errOutage.Error()}
+			w.change(chat, func(r *row) { r.header = *r.header.With(old) })
 		},
 		"message's handler": func(w *world) {
 			w.message = func(*row, string, jobrow.Entry) error { return errHandler }
 			w.send(wallet, 1)
 		},
 		"silent receiver": func(w *world) { w.deliver = staysSilent; w.send(wallet, 1) },
-		"silent receiver, old library": func(w *world) {
-			w.deliver, w.isOldLibrary = staysSilent, true
-			w.send(wallet, 1)
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runWorld(t, func(w *world) {
@@ -150,7 +152,7 @@ func TestMessage_StoresChangingReasonRarely(t *testing.T) {
 	})
 }
 
-// 0.14.0 has stored a backoff of up to an hour for a message.
+// An old row can have a backoff of up to an hour for a message.
 func TestMessage_EndsLongBackoff(t *testing.T) {
 	for _, err := range []error{nil, errHandler, errOutage} {
 		runWorld(t, func(w *world) {

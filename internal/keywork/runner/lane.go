@@ -60,7 +60,7 @@ func (q *Queue) plan(l *lane) {
 }
 
 // dueAt returns the time of the entry's next attempt. A message whose time is further ahead than its backoff
-// allows is due at once. 0.14.0 has stored such times, up to an hour ahead, and a wrong clock can too.
+// allows is due at once. Old rows have such times, up to an hour ahead, and a wrong clock can store one too.
 func (e *entry) dueAt(now int64) int64 {
 	if e.IsMessage() && e.At > now+messageBackoffMax.Milliseconds() {
 		return now

@@ -80,8 +80,6 @@ type world struct {
 	faultPercent atomic.Int64 // of each kind of fault
 	isDown       atomic.Bool  // the database
 	writeTime    time.Duration
-	// isOldLibrary makes the store ignore the fields of an amendment that 0.14.0 lacks.
-	isOldLibrary bool
 	amends       atomic.Int64 // calls of Row.Amend that have reached the database
 
 	mu       sync.Mutex
@@ -375,12 +373,6 @@ func (o *owner) Run(ctx context.Context, token string, attempt int) error {
 }
 
 func (o *owner) Amend(ctx context.Context, amendments []jobrow.Amendment) error {
-	if o.world.isOldLibrary {
-		amendments = slices.Clone(amendments)
-		for i := range amendments {
-			amendments[i].FailedAt, amendments[i].Suspects = 0, nil
-		}
-	}
 	return o.write(ctx, func(r *row) {
 		o.world.amends.Add(1)
 		r.amend(amendments...)

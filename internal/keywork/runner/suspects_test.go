@@ -41,22 +41,17 @@ func (l *crashLab) lastAttempt(token string) (attempt int) {
 }
 
 func TestJob_CrashesBackOff(t *testing.T) {
-	for _, isOldLibrary := range []bool{false, true} {
-		runWorld(t, func(w *world) {
-			w.isOldLibrary = isOldLibrary
-			l := newCrashLab(w, time.Second, 0)
-			token := w.schedule(chat, "killer", 0)
-			pass(20 * time.Minute)
-			if got := l.lastAttempt(token); got < 10 || got > 12 {
-				t.Errorf("got the attempt %d after 20 minutes, want 10 to 12", got)
-			}
-			w.locked(func() { want(w, "has crashed at most 14 times", l.crashes <= 14, true) })
-			if !isOldLibrary {
-				want(w, "is stuck", len(w.observed(Stuck)) > 0, true)
-				want(w, "stored error", w.firstEntry(chat).Error, shortText(errKilled))
-			}
-		})
-	}
+	runWorld(t, func(w *world) {
+		l := newCrashLab(w, time.Second, 0)
+		token := w.schedule(chat, "killer", 0)
+		pass(20 * time.Minute)
+		if got := l.lastAttempt(token); got < 10 || got > 12 {
+			t.Errorf("got the attempt %d after 20 minutes, want 10 to 12", got)
+		}
+		w.locked(func() { want(w, "has crashed at most 14 times", l.crashes <= 14, true) })
+		want(w, "is stuck", len(w.observed(Stuck)) > 0, true)
+		want(w, "stored error", w.firstEntry(chat).Error, shortText(errKilled))
+	})
 }
 
 func TestJob_NeighboursCrashDoesNotCount(t *testing.T) {

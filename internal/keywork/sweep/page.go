@@ -28,7 +28,7 @@ const (
 )
 
 // ErrUnsupported indicates that a member cannot sweep a kind.
-var ErrUnsupported = errors.New("the kind has no State of sqlstate or of a current berth-state with jobs, messages or deadlines")
+var ErrUnsupported = errors.New("takes no calls of berth job for this kind: its service has no State with jobs, messages or a deadline")
 
 // Page is what a sweep has found in some adjacent rows of a kind.
 type Page struct {

@@ -230,7 +230,7 @@ var messageRules = []jobRule{
 		"delivery.go", "WithTimeout(ctx, DeliveryTimeout)", "WithCancel(ctx)",
 	},
 	{
-		"old-backoff-stays", "a message waits for the hour that 0.14.0 has stored", "TestMessage_EndsLongBackoff",
+		"old-backoff-stays", "a message waits for the hour that an old row has", "TestMessage_EndsLongBackoff",
 		"lane.go", "if e.IsMessage() && e.At >", "if false && e.At >",
 	},
 	{

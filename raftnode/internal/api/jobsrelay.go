@@ -17,7 +17,7 @@ import (
 
 // lacksJobCalls follows the name of a member that has not listed a kind in job_kinds.
 const lacksJobCalls = "takes no calls of berth job for this kind: " +
-	"its State has no jobs, it is of release 0.14.0 or earlier, or it uses neither the Go library nor the agent"
+	"its State has no jobs, or it uses neither the Go library nor the agent"
 
 // callAnyMember sends a call to one member of a kind after the other, until one succeeds. During a rollout, only some
 // members may have the call, and a member may have lost its database. If all fail, it returns the first error.

@@ -54,7 +54,6 @@ type Hello struct {
 	Steps       int    `json:"steps"`   // the number of steps in the option migrate
 	HasDeadline bool   `json:"hasDeadline"`
 	HasThreads  bool   `json:"hasThreads"` // each call of the agent occupies a thread of the service
-	CanSweep    bool   `json:"canSweep"`   // the library has OpScan, OpHeaders, OpReadMark and OpWriteMark
 
 	HasJobs bool     `json:"hasJobs"`        // the State was opened with the option jobs or messages
 	Jobs    []string `json:"jobs,omitempty"` // the names of its jobs

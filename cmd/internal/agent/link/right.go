@@ -119,7 +119,6 @@ type Wanted struct {
 	HasDeadline    bool   // if true, the State must have a deadline
 	HasJobs        bool   // if true, the State must have jobs or messages
 	TakesAlarms    bool   // if true, the State must have at least one of those
-	CanSweep       bool   // if true, the State must have [Hello.CanSweep]
 	Table, TableID string // if Table is not empty, the State must use that table
 
 	worker int // if not zero, the State of the process with this pid is preferred to newer ones
@@ -131,8 +130,7 @@ func (w Wanted) matches(l *Link) bool {
 		return false
 	case w.HasDeadline && !l.HasDeadline,
 		w.HasJobs && !l.HasJobs,
-		w.TakesAlarms && !l.takesAlarms(),
-		w.CanSweep && !l.CanSweep:
+		w.TakesAlarms && !l.takesAlarms():
 		return false
 	case w.Table == "":
 		return true

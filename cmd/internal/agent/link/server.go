@@ -75,7 +75,7 @@ func NewServer(listener net.Listener) *Server {
 }
 
 // URL returns the value for [Variable]. It contains a secret, because other users of the machine can
-// connect to the port too. Its query tells a library that this agent applies the policies of jobs.
+// connect to the port too. A library of 0.15.0 refuses the policies of jobs unless the address has the query.
 func (s *Server) URL() string {
 	return "tcp://" + s.listener.Addr().String() + "/" + s.secret + "?policies"
 }

@@ -9,13 +9,13 @@ import (
 )
 
 // SweptTable makes the calls of a sweep to the State of a kind that has a deadline or jobs. It implements [sweep.Marks].
-// Its methods return [sweep.ErrUnsupported] if the service has no such State, or if the State's library lacks the calls.
+// Its methods return [sweep.ErrUnsupported] if the service has no such State.
 type SweptTable struct {
 	Server *Server
 	Kind   string
 }
 
-func (t SweptTable) wanted() Wanted { return Wanted{Kind: t.Kind, TakesAlarms: true, CanSweep: true} }
+func (t SweptTable) wanted() Wanted { return Wanted{Kind: t.Kind, TakesAlarms: true} }
 
 // Exists reports whether the service has opened such a State.
 func (t SweptTable) Exists() bool { return t.Server.count(t.wanted()) > 0 }
