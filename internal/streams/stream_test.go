@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -72,6 +73,40 @@ func TestStream_KeepsItsDataIfTheConnectionBreaks(t *testing.T) {
 			t.Errorf("got %d and %v, want a write that sends nothing, which net/http may retry", written, err)
 		}
 		wantRest(t, client, initialWindow-1000)
+	})
+}
+
+// hookedContext runs a function inside the first call of Err.
+type hookedContext struct {
+	context.Context
+	isCalled atomic.Bool
+	hook     func()
+}
+
+func (c *hookedContext) Err() error {
+	if !c.isCalled.Swap(true) {
+		c.hook()
+	}
+	return c.Context.Err()
+}
+
+// If the last data and the break arrive together, yamux may report the interrupt although it has that data. The
+// scheduler decides that race, so the test holds the reader between yamux's report and its check for a break.
+func TestStream_ReadsDataThatTheInterruptHasOvertaken(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, n *network) {
+		client, server := n.pair()
+		synctest.Wait()
+		client.session.broken = &hookedContext{Context: client.session.broken, hook: func() {
+			_, _ = server.Write([]byte("end"))
+			synctest.Wait()
+			n.breakAll()
+			synctest.Wait()
+		}}
+		client.interrupt()
+		buffer := make([]byte, 10)
+		if length, err := client.Read(buffer); string(buffer[:length]) != "end" || err != nil {
+			t.Errorf("got %q and %v, want the last data", buffer[:length], err)
+		}
 	})
 }
 

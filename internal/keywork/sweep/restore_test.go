@@ -228,3 +228,33 @@ func TestAfterRestore_RetriesFailedKey(t *testing.T) {
 		})
 	}
 }
+
+func TestAfterRestore_NextSweeperRepeatsFailedKey(t *testing.T) {
+	runSite(t, `{"cluster":"old"}`, func(s *site) {
+		s.broken = "0100"
+		_, kill := s.join(1, 1)
+		time.Sleep(4 * checkInterval) // the sweeper has stored its progress, and is still in its first round
+		kill()
+		s.locked(func() { s.broken = "" })
+		s.join(1, 2)
+		s.wantFinished(testKeys, 2)
+	})
+}
+
+func TestAfterRestore_CordonedMemberStops(t *testing.T) {
+	runSite(t, `{"cluster":"old"}`, func(s *site) {
+		first, _ := s.join(1, 1)
+		time.Sleep(checkInterval)
+		s.cordon(first)
+		time.Sleep(2 * checkInterval)
+		var before, after int
+		s.locked(func() { before = len(s.wakes) })
+		time.Sleep(time.Hour)
+		s.locked(func() { after = len(s.wakes) })
+		if after != before {
+			s.t.Errorf("a cordoned member has woken %d further keys, want none", after-before)
+		}
+		s.join(1, 2)
+		s.wantFinished(testKeys, 2)
+	})
+}
