@@ -7,11 +7,15 @@
 /** @import { Member } from "./group_queue.js" */
 import { setTimeout as sleep } from "node:timers/promises";
 import { TIMEOUT_MS } from "./database.js";
-import { BACKOFF_FIRST_MS, BACKOFF_MAX_MS, runShared, waitAtMost } from "./group_queue.js";
+import { runShared, waitAtMost } from "./group_queue.js";
 import { isLockTimeout, isRejection } from "./postgres_groups.js";
 
 /** The first statement continues beside its repetition, so a database that is merely slow fails no row. */
 const REPEAT_AFTER_MS = 1000;
+
+/** The wait between two repetitions. It doubles each time. */
+const BACKOFF_FIRST_MS = 5;
+const BACKOFF_MAX_MS = 250;
 
 /** A repetition can meet another connection that has broken at the same time. */
 const FAILED_REPETITIONS_MAX = 3;

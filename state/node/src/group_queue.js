@@ -10,21 +10,16 @@ const ROWS_MAX = 256;
 /** How long a statement may hold up the next, as it does on a dead connection. */
 const STALL_MS = 20;
 
-/** The wait before a row that was locked is sent again. It doubles each time. */
-export const BACKOFF_FIRST_MS = 5;
-export const BACKOFF_MAX_MS = 250;
-
 /** A shared statement belongs to no request, so it runs in the context in which this module was loaded. */
 export const noCaller = new AsyncResource("berth-state");
 
 /**
  * What a group has done with a row. Unless that is a result, the row is unchanged:
  *
- *   alone     it needs its own statement
- *   locked    another transaction has a lock that it needs
- *   rejected  the database has rejected the group, perhaps because of another row
+ *   alone   it needs its own statement
+ *   locked  another transaction has a lock that it needs
  *
- * @typedef {Result | "alone" | "locked" | "rejected"} Outcome
+ * @typedef {Result | "alone" | "locked"} Outcome
  *
  * @typedef {object} Member
  * @property {Argument[]} args of its own statement

@@ -9,7 +9,6 @@ import { Changes } from "./change.js";
 import { Copies } from "./copies.js";
 import { Database, driverOf } from "./database.js";
 import { GroupedDatabase } from "./groups.js";
-import { GuardedDatabase } from "./groups_guarded.js";
 import { Jobs } from "./jobs.js";
 import { Keys } from "./keys.js";
 import { MemoryStore } from "./memory.js";
@@ -41,7 +40,7 @@ export async function openParts(pool, kind, initial, options) {
     throw new TypeError("timeout and maxRunning of a job need a newer berth agent, and this one would ignore them: upgrade the agent first");
   }
   await table.ensure();
-  if (database instanceof GuardedDatabase) await database.inspect();
+  if (database instanceof GroupedDatabase) await database.inspect();
   const tableId = isInMemory ? "" : await table.identify();
   const hasDeadline = turns !== undefined;
   const removeFromRegistry = register({ pool, table: options.table, tableId, kind, turns, hasAlarms: hasDeadline || options.hasJobs });
@@ -101,5 +100,5 @@ function databaseOf(pool, table, groupCommit, shape) {
   const driver = driverOf(pool, table, shape.schema > 0 || shape.hasJobs);
   const database = new Database(driver);
   if (groupCommit === false || !driver.grouping) return database;
-  return groupCommit ? new GroupedDatabase(database, driver.grouping) : new GuardedDatabase(database, driver.grouping);
+  return new GroupedDatabase(database, driver.grouping, groupCommit === true);
 }

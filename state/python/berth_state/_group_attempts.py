@@ -10,12 +10,16 @@ from typing import Literal
 
 from ._asyncpg import AsyncDatabase, Lease
 from ._error import StateError
-from ._group_queue import BACKOFF_FIRST_SECONDS, BACKOFF_MAX_SECONDS, GroupQueue, Member, run_shared
+from ._group_queue import GroupQueue, Member, run_shared
 from ._group_sql import is_lock_timeout, is_rejection
 from ._steps import Result
 
 # The first statement continues beside its repetition, so a merely slow database fails no row.
 REPEAT_AFTER_SECONDS = 1
+
+# The wait between two repetitions. It doubles each time.
+BACKOFF_FIRST_SECONDS = 0.005
+BACKOFF_MAX_SECONDS = 0.25
 
 # A repetition can meet another connection that has broken at the same time.
 FAILED_REPETITIONS_MAX = 3

@@ -21,16 +21,11 @@ R = TypeVar("R")
 # How long a statement may hold up the next, as it does on a dead connection.
 STALL_SECONDS = 0.02
 
-# The wait before a row that was locked is sent again. It doubles each time.
-BACKOFF_FIRST_SECONDS = 0.005
-BACKOFF_MAX_SECONDS = 0.25
-
 # What a group has done with a row. Unless that is a Result, the row is unchanged:
 #
-#   alone     it needs its own statement
-#   locked    another transaction has a lock that it needs
-#   rejected  the database has rejected the group, perhaps because of another row
-Outcome = Result | Literal["alone", "locked", "rejected"]
+#   alone   it needs its own statement
+#   locked  another transaction has a lock that it needs
+Outcome = Result | Literal["alone", "locked"]
 
 
 @dataclass(eq=False)

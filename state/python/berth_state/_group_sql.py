@@ -52,9 +52,9 @@ _OR_IS_STORED = """ OR stored.epoch = input.epoch AND stored.version = input.ver
 
 
 def shared_statements(
-    *, has_prefixes: bool, is_guarded: bool = False, is_repeated: bool = False
+    *, has_prefixes: bool, checks_table: bool, is_repeated: bool
 ) -> dict[Statement, str]:
-    guard = _GUARD if is_guarded else ""
+    guard = _GUARD if checks_table else ""
     or_else = _OR_IS_STORED if is_repeated else ""
     # PostgreSQL assigns json to a column of text, json or jsonb, but text only to the first. With a
     # header or the number of its steps, a row is no JSON.

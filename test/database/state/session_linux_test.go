@@ -62,10 +62,7 @@ func (s *session) openWith(variant string, o options) *call {
 }
 
 func (s *session) openTarget(t target) *call {
-	merged := options{}
-	maps.Copy(merged, s.subject.options)
-	maps.Copy(merged, t.Options)
-	t.Port, t.Table, t.Options = s.address.Port, s.table, merged
+	t.Port, t.Table = s.address.Port, s.table
 	t.Kind = cmp.Or(t.Kind, "cart")
 	return s.start("open", t)
 }

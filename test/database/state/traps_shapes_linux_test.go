@@ -154,7 +154,7 @@ func stepsInJSONColumn(s *session) {
 // A shared statement that took the values for JSON would fail, and each row would be repeated.
 func stepsShareStatements(s *session) {
 	s.addToAll("a", "1", "2").wantErrors()
-	s = s.anotherWith("one-step", groupCommit).under(2)
+	s = s.anotherWith("one-step", groupCommit).primed().under(2)
 	s.audit()
 	s.addToAll("b", "1", "2").wantErrors()
 	s.wantCommits(1, 2) // the step, and then the change

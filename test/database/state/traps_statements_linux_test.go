@@ -15,7 +15,9 @@ var ownStatementTraps = []trap{
 // triggerTraps hold with and without groupCommit.
 var triggerTraps = []trap{
 	{"trigger-sets-value", grouping, triggerSetsValue},
-	{"trigger-requires-higher-epoch", grouping, triggerRequiresHigherEpoch},
+	{"trigger-requires-higher-epoch", grouping, triggerRequiresHigherEpoch(options{})},
+	{"group-trigger-sets-value", grouping, inGroups("", triggerSetsValue)},
+	{"group-trigger-requires-higher-epoch", grouping, triggerRequiresHigherEpoch(groupCommit)},
 }
 
 // The statements of release 0.12.0, with single spaces.
@@ -61,17 +63,19 @@ func tenantPool(s *session) {
 // The row that a claim could return is from before such a trigger.
 func triggerSetsValue(s *session) {
 	s.addTrigger("AFTER INSERT", `UPDATE {table} SET value = '{"items":["gift"]}' WHERE identity = NEW.identity`)
-	s.of("cart/lone").add("a").wantItems("gift", "a")
 	s.addToAll("a", "1", "2").wantErrors()
+	s.of("cart/lone").add("a").wantItems("gift", "a")
 	s.wantStored("gift", "a")
 }
 
 // A claim under the row's own epoch must not update the row.
-func triggerRequiresHigherEpoch(s *session) {
-	s.addTrigger("BEFORE UPDATE", "ASSERT NEW.epoch > OLD.epoch OR NEW.version > OLD.version")
-	s.addToAll("a", "lone", "1", "2").wantErrors()
-	reloaded := s.another("")
-	reloaded.of("cart/lone").get().wantItems("a")
-	reloaded.addToAll("b", "1", "2").wantErrors()
-	s.wantStored("a", "b")
+func triggerRequiresHigherEpoch(o options) func(*session) {
+	return func(s *session) {
+		s.addTrigger("BEFORE UPDATE", "ASSERT NEW.epoch > OLD.epoch OR NEW.version > OLD.version")
+		s.addToAll("a", "lone", "1", "2").wantErrors()
+		reloaded := s.anotherWith("", o).primed()
+		reloaded.addToAll("b", "1", "2").wantErrors()
+		reloaded.of("cart/lone").get().wantItems("a")
+		s.wantStored("a", "b")
+	}
 }

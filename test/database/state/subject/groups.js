@@ -1,6 +1,5 @@
 // The actions and variants for the option groupCommit. groups.py has the same names.
 import { AsyncLocalStorage } from "node:async_hooks";
-import { State } from "berth-state";
 
 /** @import { Order } from "./actions.js" */
 /** @import { Variant } from "./subject.js" */
@@ -21,11 +20,6 @@ export const actions = {
   /** Each call has its identity as its tenant. Returns the error of each call, or "". */
   addToAll: ({ state, headers, arg }) => Promise.all(arg.identities.map((/** @type {string} */ identity) =>
     tenant.run(identity, () => add(state, headers, identity, arg.item)).then(() => "", describe))),
-
-  /** Opens a State for the argument's kind, and adds to it, all in a tenant's context. */
-  openAsTenant: ({ pool, initial, options, headers, arg: kind }) => tenant.run(kind, async () => {
-    await add(await State.open(pool, kind, initial, options), headers, `${kind}/1`, "a");
-  }),
 };
 
 /**

@@ -5,7 +5,6 @@ from contextvars import ContextVar
 from typing import Any
 
 import asyncpg
-from berth_state import AsyncState
 
 from session import Action, Order, Session, Target, Variant, create_pool
 
@@ -30,14 +29,6 @@ async def add_to_all(order: Order) -> list[str]:
         return ""
 
     return await asyncio.gather(*map(add_as_tenant, order.arg["identities"]))
-
-
-async def open_as_tenant(order: Order) -> None:
-    """Opens a State for the argument's kind, and adds to it, all in a tenant's context."""
-    kind = order.arg
-    tenant.set(kind)
-    state = await AsyncState[Any].open(order.pool, kind, order.initial, **order.options)
-    await add(order._replace(state=state), f"{kind}/1", "a")
 
 
 async def set_tenant(connection: Any) -> None:
@@ -103,7 +94,7 @@ async def query_logger(session: Session, target: Target) -> None:
     session.pool = await create_pool(target, init=add_logger)
 
 
-ACTIONS: dict[str, Action] = {"addToAll": add_to_all, "openAsTenant": open_as_tenant}
+ACTIONS: dict[str, Action] = {"addToAll": add_to_all}
 
 VARIANTS: dict[str, Variant] = {
     "tenants": tenants,
