@@ -64,11 +64,6 @@ export class Agent {
     return this.#url !== undefined;
   }
 
-  /** Whether the agent is one of 0.14.0, which knows neither the policies of jobs nor RetryAfter. */
-  get ignoresPolicies() {
-    return this.#url !== undefined && !this.#url.searchParams.has("policies");
-  }
-
   /**
    * Connects to the agent, and describes the State. The agent can then call it for a deadline or a job before any
    * request has arrived.

@@ -12,7 +12,6 @@ import { rejectNestedCall } from "./change.js";
 import { HandlerError, notStored, StateError } from "./error.js";
 import { idempotencyKeyOf } from "./header.js";
 import { keyOf } from "./owner.js";
-import { requestedDelayOf } from "./policy.js";
 import { untilAborted } from "./turns.js";
 
 /**
@@ -47,19 +46,16 @@ class JobIsGone extends Error {}
 export class Jobs {
   #handlers;
   #parts;
-  #isDelayIgnored;
   /** @type {Map<string, { result: Result, timer: NodeJS.Timeout }>} the results whose commit has failed, by token */
   #uncommitted = new Map();
 
   /**
    * @param {ReadonlyMap<string, JobHandler<any>>} handlers
    * @param {Parts} parts
-   * @param {boolean} isDelayIgnored the agent would ignore a RetryAfter
    */
-  constructor(handlers, parts, isDelayIgnored) {
+  constructor(handlers, parts) {
     this.#handlers = handlers;
     this.#parts = parts;
-    this.#isDelayIgnored = isDelayIgnored;
   }
 
   /** @param {string} name */
@@ -82,10 +78,6 @@ export class Jobs {
     try {
       // The key cannot move until this call has replied, so do not wait for a handler that ignores its signal.
       await Promise.race([this.#runAndCommit(attempt), untilAborted(signal)]);
-    } catch (error) {
-      if (!this.#isDelayIgnored || requestedDelayOf(error) === undefined) throw error;
-      const { cause } = /** @type {HandlerError} */ (error);
-      throw new HandlerError(new TypeError(`RetryAfter needs a newer berth agent, and this one uses its own delay: ${cause}`, { cause }));
     } finally {
       attempt.hasEnded = true;
     }

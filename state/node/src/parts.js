@@ -36,9 +36,6 @@ export async function openParts(pool, kind, initial, options) {
   const parts = buildParts(pool, kind, initial, options);
   const { database, table, shape, agent, turns, jobs, messages, reports, isInMemory } = parts;
 
-  if (options.policies.size > 0 && agent.ignoresPolicies) {
-    throw new TypeError("timeout and maxRunning of a job need a newer berth agent, and this one would ignore them: upgrade the agent first");
-  }
   await table.ensure();
   if (database instanceof GroupedDatabase) await database.inspect();
   const tableId = isInMemory ? "" : await table.identify();
@@ -84,7 +81,7 @@ function buildParts(pool, kind, initial, options) {
 
   /** @type {JobParts["store"]} */
   const store = (owner, edit) => (turns ? turns.call(owner, edit, undefined, "agent") : keys.call(owner, edit, "agent"));
-  const jobs = reports && new Jobs(options.jobs, { keys, changes, reports, store }, agent.ignoresPolicies);
+  const jobs = reports && new Jobs(options.jobs, { keys, changes, reports, store });
   const messages = reports && new Messages(options.messages, { keys, changes, reports, store });
   return { kind, initial, shape, changes, database, table, isInMemory, agent, alarm, reports, watches, keys, turns, jobs, messages };
 }

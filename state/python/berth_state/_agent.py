@@ -15,7 +15,6 @@ import weakref
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from typing import NamedTuple
-from urllib.parse import urlsplit
 
 from . import _gevent
 from ._copies import Copies
@@ -84,11 +83,6 @@ class Agent:
     def link(self) -> Link | None:
         """The last link, which may have closed."""
         return self._link
-
-    @property
-    def ignores_policies(self) -> bool:
-        """Is true for an agent of 0.14.0, which knows neither with_policy nor RetryAfter."""
-        return self._url is not None and "policies" not in urlsplit(self._url).query.split("&")
 
     def lacks_right(self, is_for_agent: bool) -> bool:
         """is_for_agent indicates a call that the agent has caused, and no request."""

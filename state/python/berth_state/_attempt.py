@@ -26,7 +26,6 @@ from ._header import Entry, idempotency_key_of
 from ._job import Canceled
 from ._kind import Kind
 from ._link import Request
-from ._policy import RetryAfter
 from ._work import Access, RunJob, Work
 
 
@@ -55,12 +54,6 @@ class Attempt:
                 yield from self._commit(result)
             results.drop(self._token)
             return {}
-        except RetryAfter as error:
-            if not self._kind.agent.ignores_policies:
-                raise
-            raise TypeError(
-                f"RetryAfter needs a newer berth agent, and this one uses its own delay: {error}"
-            ) from error
         finally:
             # The job may have left a task or a thread behind. That must not write from now on,
             # because the next attempt may be running.

@@ -57,7 +57,6 @@ var nodeJobMutants = []mutant{
 
 	{"job-token", pg, "draft.js", "return idempotencyKeyOf(job.t)", "return job.t"},
 	{"job-trace", pg, "trace.js", " && SAMPLED.test(traceparent)", ""},
-	{"job-policy-old-agent", pg, "parts.js", " && agent.ignoresPolicies", " && false"},
 
 	{"key-invalid-schedule", pg, "draft.js", "!this.#jobNames.has(name)", "false"},
 	{"key-invalid-schedule", pg, "draft.js", " && at >= earliest", ""},

@@ -44,7 +44,6 @@ var pythonJobMutants = []mutant{
 
 	{"job-token", psycopg2, "_key.py", "return idempotency_key_of(self._add(", "return str(self._add("},
 	{"job-trace", psycopg2, "_trace.py", " and _SAMPLED.fullmatch(traceparent)", ""},
-	{"job-policy-old-agent", psycopg2, "_kind.py", " and self.agent.ignores_policies", " and False"},
 
 	{"key-refused-change", psycopg2, "_key.py", "self.header.draft(), True", "self.header, True"},
 	{"key-invalid-schedule", psycopg2, "_key.py", " or name not in job_names", ""},

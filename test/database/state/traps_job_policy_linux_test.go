@@ -11,7 +11,6 @@ import (
 var jobPolicyTraps = []trap{
 	{"job-policy-hello", all, withLink("jobs-policy", helloWithPolicy)},
 	{"job-policy-invalid", all, refusesToOpen("jobs-policy-invalid", "TypeError: invalid timeout")},
-	{"job-policy-old-agent", pg | psycopg2 | asyncpg, policyWithOldAgent},
 	{"job-policy-in-memory", pg | psycopg2 | asyncpg, policyInMemory},
 	{"job-retry-after", all, withJobs(choosesDelay)},
 	{"job-update-reported", all, withJobs(reportsUpdate)},
@@ -24,15 +23,6 @@ var retryInAMinute = step{"retryAfter", 60}
 
 func helloWithPolicy(d *timed) {
 	d.wantEqual("the policies", d.link().Policies, map[string]any{"hang": map[string]int{"timeoutMs": 50, "maxRunning": 1}})
-}
-
-// An agent of 0.14.0 would run any number of the jobs, and retry earlier than the provider allows.
-func policyWithOldAgent(s *session) {
-	own := s.inOwnProcess("BERTH_LINK_URL=" + strings.TrimSuffix(linkURL(), "?policies"))
-	own.newTimed().open("jobs-policy", nil).wantError("TypeError: .*upgrade the agent first")
-	d := own.newTimed()
-	d.open("jobs", nil).wantSuccess()
-	d.begin(d.schedule(options{})).throw(retryInAMinute).wantFailure("TypeError: RetryAfter needs a newer berth agent.*status 429", true)
 }
 
 func policyInMemory(s *session) {

@@ -17,7 +17,6 @@ const microseconds = () => Math.round((performance.timeOrigin + performance.now(
 const finish = (counter) => { counter.done += 1; };
 
 const counters = await State.open(pool, "counter", { count: 0, done: 0 }, {
-  groupCommit: true, // the last release shares statements only with this option
   jobs: {
     async finish({ args }) {
       if (args) console.log(`started ${args} ${microseconds()}`);

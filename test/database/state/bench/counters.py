@@ -40,10 +40,7 @@ async def start() -> None:
     pool = await asyncpg.create_pool(url, min_size=16, max_size=16)
     options: dict[str, Any] = {"jobs": {"finish": run_job}, "messages": {"finish": finish}}
     initial = {"count": 0, "done": 0}
-    # The last release shares statements only with this option.
-    app.state.counters = await AsyncState.open(
-        pool, "counter", initial, group_commit=True, **options
-    )
+    app.state.counters = await AsyncState.open(pool, "counter", initial, **options)
 
 
 @app.post("/counters/{key}")

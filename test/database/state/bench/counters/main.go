@@ -48,8 +48,7 @@ func run(ctx context.Context) error {
 	}
 	db.SetMaxOpenConns(connections)
 	db.SetMaxIdleConns(connections)
-	// The last release shares statements only with GroupCommit.
-	counters, err := sqlstate.OpenWith[counter](ctx, db, sqlstate.Options{GroupCommit: true})
+	counters, err := sqlstate.Open[counter](ctx, db)
 	if err != nil {
 		return err
 	}
