@@ -8,21 +8,24 @@
 /** @import { Frame } from "./link.js" */
 /** @import { Messages, Outcome } from "./messages.js" */
 /** @import { Owner } from "./owner.js" */
-/** @import { Turns } from "./turns.js" */
+/** @import { DeadlineLock } from "./deadline_lock.js" */
 import { NEVER } from "./alarm.js";
 import { HandlerError } from "./error.js";
 import { describe } from "./link.js";
 
 /**
- * @param {{ keys: Keys, alarm: Alarm | undefined, turns: Turns | undefined, jobs: Jobs | undefined, messages: Messages | undefined }} state
+ * @param {{
+ *   keys: Keys, alarm: Alarm | undefined, deadlineLock: DeadlineLock | undefined,
+ *   jobs: Jobs | undefined, messages: Messages | undefined,
+ * }} state
  * @param {Owner} owner
  * @param {Frame} call
  * @param {AbortSignal} signal
  * @returns {Promise<Frame>}
  */
-export async function serveAgent({ keys, alarm, turns, jobs, messages }, owner, call, signal) {
+export async function serveAgent({ keys, alarm, deadlineLock, jobs, messages }, owner, call, signal) {
   const { op } = call;
-  if (op === "deadline" && turns) return timesOf(await turns.handleAlarm(owner, call.identity, signal), alarm);
+  if (op === "deadline" && deadlineLock) return timesOf(await deadlineLock.handleAlarm(owner, call.identity, signal), alarm);
   if (op === "deadline" && jobs) return timesOf(await keys.call(owner, undefined, "end"), alarm);
   if (op === "visit") return timesOf(await keys.call(owner, undefined, "visit"), alarm); // the load runs and stores the missing steps
   if (op === "receive" && messages) return { ack: ackOf(await messages.receive(owner, call.delivery)) };

@@ -12,7 +12,7 @@ import { encodeArgs } from "./args.js";
 import { Entry, idempotencyKeyOf, RETRY_SEPARATOR } from "./header.js";
 import { encode, isContainer } from "./value.js";
 
-// The same limits as in Go's packages jobs and placement.
+// The same limits as in Go's packages jobrow and placement.
 const NAME_BYTES_MAX = 64;
 const ID_BYTES_MAX = 512;
 const ENTRIES_BYTES_MAX = 1 << 20;

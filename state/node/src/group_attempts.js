@@ -3,8 +3,8 @@
 // Without groups, such a connection fails one call, so it must not fail all calls of a group. A repetition is safe:
 // a claim and a load are idempotent, and a write has the version as its condition.
 
-/** @import { Lease } from "./database.js" */
-/** @import { Member } from "./group_queue.js" */
+/** @import { Checkout } from "./database.js" */
+/** @import { PendingRow } from "./group_queue.js" */
 import { setTimeout as sleep } from "node:timers/promises";
 import { TIMEOUT_MS } from "./database.js";
 import { runShared, waitAtMost } from "./group_queue.js";
@@ -21,40 +21,40 @@ const BACKOFF_MAX_MS = 250;
 const FAILED_REPETITIONS_MAX = 3;
 
 export class GroupAttempts {
-  /** The members without a result. */
+  /** The rows without a result. */
   #open;
-  #lease;
+  #checkOut;
   /** @type {unknown} of the first statement whose outcome is unknown */
   #failure;
   /** Whether the database has rejected one of the statements. */
   wasRejected = false;
 
   /**
-   * @param {Member[]} group
-   * @param {() => Promise<Lease>} lease takes a connection for a repetition
+   * @param {PendingRow[]} group
+   * @param {() => Promise<Checkout>} checkOut takes a connection for a repetition
    */
-  constructor(group, lease) {
+  constructor(group, checkOut) {
     this.#open = new Set(group);
-    this.#lease = lease;
+    this.#checkOut = checkOut;
   }
 
   /**
-   * Settles all members. A member gets "alone" only if none of the statements can have changed its row.
+   * Settles all rows. A row gets "alone" only if none of the statements can have changed it.
    *
-   * @param {Lease} lease
+   * @param {Checkout} checkout
    * @param {string} sql
    * @param {string} repeatedSql also succeeds for a row that the first statement has changed
    */
-  async run(lease, sql, repeatedSql) {
+  async run(checkout, sql, repeatedSql) {
     const end = performance.now() + TIMEOUT_MS;
     let hasResponse = false;
-    const first = this.#send(lease, sql).then((status) => (hasResponse = status !== "failed"));
+    const first = this.#send(checkout, sql).then((status) => (hasResponse = status !== "failed"));
     await waitAtMost(first, REPEAT_AFTER_MS);
 
     let failures = 0;
     let backoff = BACKOFF_FIRST_MS;
     while (!hasResponse && failures < FAILED_REPETITIONS_MAX && performance.now() < end) {
-      const status = await this.#lease().then((next) => this.#send(next, repeatedSql), () => "failed");
+      const status = await this.#checkOut().then((next) => this.#send(next, repeatedSql), () => "failed");
       if (status === "done") break;
       if (status === "failed") failures++;
       await sleep(backoff); // the lock may be that of the first statement
@@ -69,21 +69,21 @@ export class GroupAttempts {
   }
 
   /**
-   * Runs one statement for the open members, and passes on their results.
+   * Runs one statement for the open rows, and passes on their results.
    *
-   * @param {Lease} lease
+   * @param {Checkout} checkout
    * @param {string} sql
    * @returns {Promise<"done" | "locked" | "failed">} "locked" if a lock has kept the statement from a row
    */
-  async #send(lease, sql) {
+  async #send(checkout, sql) {
     const group = [...this.#open];
     if (group.length === 0) {
-      lease.release();
+      checkout.release();
       return "done";
     }
     let outcomes;
     try {
-      outcomes = await runShared(lease, { sql, isRejection }, group.map(({ args }) => args));
+      outcomes = await runShared(checkout, { sql, isRejection }, group.map(({ args }) => args));
     } catch (error) {
       if (isLockTimeout(error)) return "locked";
       if (!isRejection(error)) {

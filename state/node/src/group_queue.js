@@ -1,6 +1,6 @@
 // Collects the rows that queue behind a statement, so that they can share the next one.
 
-/** @import { Argument, Database, Lease, Result, Shared, Statement } from "./database.js" */
+/** @import { Argument, Database, Checkout, Result, Shared, Statement } from "./database.js" */
 import { AsyncResource } from "node:async_hooks";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { VALUE_LENGTH_MAX } from "./postgres_groups.js";
@@ -21,14 +21,14 @@ export const noCaller = new AsyncResource("berth-state");
  *
  * @typedef {Result | "alone" | "locked"} Outcome
  *
- * @typedef {object} Member
+ * @typedef {object} PendingRow
  * @property {Argument[]} args of its own statement
  * @property {(outcome: Outcome) => void} resolve
  * @property {(error: unknown) => void} reject
  *
- * @typedef {object} Sender settles the members of a group. Neither method may throw.
- * @property {(group: Member[], lease: Lease) => Promise<void>} runGroup
- * @property {(group: Member[], error: unknown, waitedMs: number) => void} onNoConnection
+ * @typedef {object} Sender settles the rows of a group. Neither method may throw.
+ * @property {(group: PendingRow[], checkout: Checkout) => Promise<void>} runGroup
+ * @property {(group: PendingRow[], error: unknown, waitedMs: number) => void} onNoConnection
  */
 
 /** A GroupQueue is for one kind of statement. A key has only one at a time, so a group has no row twice. */
@@ -36,9 +36,9 @@ export class GroupQueue {
   #database;
   #statement;
   #sender;
-  /** @type {Member[]} those for which no connection is requested yet */
+  /** @type {PendingRow[]} those for which no connection is requested yet */
   #waiting = [];
-  /** @type {Set<Member>} those that are in no statement yet, the oldest first */
+  /** @type {Set<PendingRow>} those that are in no statement yet, the oldest first */
   #unsent = new Set();
   #isDraining = false;
   /** @type {Promise<void> | undefined} a statement of bypass, until it ends or a group waits for it */
@@ -80,9 +80,9 @@ export class GroupQueue {
   join(args) {
     if (!this.#isDraining) this.#drain();
     return new Promise((resolve, reject) => {
-      const member = { args, resolve, reject };
-      this.#waiting.push(member);
-      this.#unsent.add(member);
+      const row = { args, resolve, reject };
+      this.#waiting.push(row);
+      this.#unsent.add(row);
     });
   }
 
@@ -94,7 +94,7 @@ export class GroupQueue {
     do {
       await nextTurn(); // the requests that have already arrived can join
       const own = this.#waiting.splice(0, ROWS_MAX);
-      if (own.some((member) => this.#unsent.has(member))) await waitAtMost(this.#send(own), STALL_MS);
+      if (own.some((row) => this.#unsent.has(row))) await waitAtMost(this.#send(own), STALL_MS);
     } while (this.#waiting.length > 0);
     this.#isDraining = false;
   }
@@ -102,35 +102,35 @@ export class GroupQueue {
   /**
    * Takes a connection, and only then chooses the rows. So groups grow while slow commits keep the pool busy.
    *
-   * @param {Member[]} own they depend on this connection, unless another statement has taken them
+   * @param {PendingRow[]} own they depend on this connection, unless another statement has taken them
    */
   async #send(own) {
     const begin = performance.now();
-    let lease;
+    let checkout;
     try {
-      lease = await this.#database.lease(this.#statement);
+      checkout = await this.#database.checkOut(this.#statement);
     } catch (error) {
       this.#sender.onNoConnection(this.#take(own, ROWS_MAX), error, performance.now() - begin);
       return;
     }
     const first = this.#take(own, ROWS_MAX);
     const group = [...first, ...this.#take(this.#unsent, ROWS_MAX - first.length)];
-    if (group.length === 0) return lease.release();
+    if (group.length === 0) return checkout.release();
     this.#wasShared = group.length > 1;
-    await this.#sender.runGroup(group, lease);
+    await this.#sender.runGroup(group, checkout);
   }
 
   /**
-   * Returns those of some members that are in no statement yet, and keeps other statements from taking them.
+   * Returns the given rows that are in no statement yet, and keeps other statements from taking them.
    *
-   * @param {Iterable<Member>} members
+   * @param {Iterable<PendingRow>} rows
    * @param {number} countMax
    */
-  #take(members, countMax) {
+  #take(rows, countMax) {
     const taken = [];
-    for (const member of members) {
+    for (const row of rows) {
       if (taken.length === countMax) break;
-      if (this.#unsent.delete(member)) taken.push(member);
+      if (this.#unsent.delete(row)) taken.push(row);
     }
     return taken;
   }
@@ -139,14 +139,14 @@ export class GroupQueue {
 /**
  * Runs a shared statement once, and returns an outcome for each row.
  *
- * @param {Lease} lease
+ * @param {Checkout} checkout
  * @param {Shared} shared
  * @param {Argument[][]} rows
  */
-export async function runShared(lease, shared, rows) {
+export async function runShared(checkout, shared, rows) {
   // As strings, because JSON has no bigint. In an array, undefined becomes null.
   const input = JSON.stringify(rows.map((args) => args.map((arg) => arg?.toString())));
-  const result = await lease.run([input], shared);
+  const result = await checkout.run([input], shared);
 
   /** @type {Outcome[]} */
   const outcomes = rows.map(() => "locked");

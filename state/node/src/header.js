@@ -2,7 +2,7 @@
 //
 //   j{"jobs":[{"t":"57344-3f…","name":"answer","at":1799000000000}],"receipts":[],"floor":0}
 //
-// berth's docs/internals/jobs.md describes the fields. Go's package jobs has the same operations.
+// berth's docs/internals/jobs.md describes the fields. Go's package jobrow has the same operations.
 
 import { parseEnvelope } from "./envelope.js";
 import { notStored } from "./error.js";
@@ -32,9 +32,9 @@ import { notStored } from "./error.js";
  * @typedef {Pick<Fields, "t" | "tries" | "error" | "failedAt" | "suspects" | "stamp" | "sent"> & { at?: number, remove?: boolean }} Amendment
  */
 
-/** Estimates of the memory that an entry needs besides its text, and that a receipt needs. */
+/** Estimates of the memory that an entry needs besides its text, and that a delivery record needs. */
 const ENTRY_OVERHEAD_BYTES = 200;
-const RECEIPT_BYTES = 64;
+const DELIVERY_RECORD_BYTES = 64;
 
 const BEFORE_ARGS = ',"args":';
 
@@ -94,12 +94,12 @@ export class Header {
 
   /**
    * @param {readonly Entry[]} entries in the order in which they were added
-   * @param {readonly string[]} receipts the tokens of the applied messages that their senders may still repeat
-   * @param {number} floor the highest stamp of a message whose receipt is forgotten
+   * @param {readonly string[]} deliveryRecords the tokens of the applied messages that their senders may still repeat
+   * @param {number} floor the highest stamp of a message whose delivery record is forgotten
    */
-  constructor(entries, receipts, floor) {
+  constructor(entries, deliveryRecords, floor) {
     this.entries = entries;
-    this.receipts = receipts;
+    this.deliveryRecords = deliveryRecords;
     this.floor = floor;
     let earliest = Infinity;
     let bytes = "[".length;
@@ -115,7 +115,7 @@ export class Header {
 
   /** An estimate of the memory that the header needs. */
   get memoryBytes() {
-    return 2 * this.entriesBytes + ENTRY_OVERHEAD_BYTES * this.entries.length + RECEIPT_BYTES * this.receipts.length;
+    return 2 * this.entriesBytes + ENTRY_OVERHEAD_BYTES * this.entries.length + DELIVERY_RECORD_BYTES * this.deliveryRecords.length;
   }
 
   /** @param {string} token */
@@ -125,18 +125,18 @@ export class Header {
 
   /** @param {Entry} entry */
   with(entry) {
-    return new Header(this.entries.concat(entry), this.receipts, this.floor);
+    return new Header(this.entries.concat(entry), this.deliveryRecords, this.floor);
   }
 
   /** @param {(entry: Entry) => boolean} isRemoved */
   without(isRemoved) {
     const kept = this.entries.filter((entry) => !isRemoved(entry));
-    return kept.length === this.entries.length ? this : new Header(kept, this.receipts, this.floor);
+    return kept.length === this.entries.length ? this : new Header(kept, this.deliveryRecords, this.floor);
   }
 
   /**
    * Returns the header of a deleted key, which lacks only the jobs. The pending messages stay, because a committed
-   * message must arrive. The receipts and the floor stay, so that no received message is applied again.
+   * message must arrive. The delivery records and the floor stay, so that no received message is applied again.
    */
   afterDelete() {
     return this.without((entry) => !entry.isMessage);
@@ -150,29 +150,29 @@ export class Header {
       const amendment = byToken.get(entry.token);
       if (!amendment?.remove) entries.push(amendment ? entry.amended(amendment) : entry);
     }
-    return new Header(entries, this.receipts, this.floor);
+    return new Header(entries, this.deliveryRecords, this.floor);
   }
 
   /** @param {string} token */
-  hasReceipt(token) {
-    return this.receipts.lastIndexOf(token) >= 0;
+  hasDeliveryRecord(token) {
+    return this.deliveryRecords.lastIndexOf(token) >= 0;
   }
 
   /** @param {string} token */
-  withReceipt(token) {
-    return new Header(this.entries, this.receipts.concat(token), this.floor);
+  withDeliveryRecord(token) {
+    return new Header(this.entries, this.deliveryRecords.concat(token), this.floor);
   }
 
   /**
-   * Forgets the receipts of some messages. An earlier owner of their sender may have been frozen, and still deliver a
-   * copy. So the floor rises to the messages' stamps, and rejects such a copy in place of the receipts.
+   * Forgets the delivery records of some messages. An earlier owner of their sender may have been frozen, and still
+   * deliver a copy. So the floor rises to the messages' stamps, and rejects such a copy in place of the records.
    *
    * @param {Fields[]} messages
    */
-  withoutReceipts(messages) {
+  withoutDeliveryRecords(messages) {
     const forgotten = new Set(messages.map((message) => message.t));
     const floor = Math.max(this.floor, ...messages.map((message) => message.stamp ?? 0));
-    return new Header(this.entries, this.receipts.filter((token) => !forgotten.has(token)), floor);
+    return new Header(this.entries, this.deliveryRecords.filter((token) => !forgotten.has(token)), floor);
   }
 
   /**
@@ -182,10 +182,10 @@ export class Header {
    * @param {string | null} rest
    */
   before(rest) {
-    const isEmpty = this.entries.length === 0 && this.receipts.length === 0 && this.floor === 0;
+    const isEmpty = this.entries.length === 0 && this.deliveryRecords.length === 0 && this.floor === 0;
     if (isEmpty) return rest;
     const entries = this.entries.map((entry) => entry.json).join(",");
-    return `j{"jobs":[${entries}],"receipts":${JSON.stringify(this.receipts)},"floor":${this.floor}}\n${rest ?? ""}`;
+    return `j{"jobs":[${entries}],"receipts":${JSON.stringify(this.deliveryRecords)},"floor":${this.floor}}\n${rest ?? ""}`;
   }
 }
 
@@ -220,12 +220,12 @@ function parseHeader(line) {
     // Go prints an empty list as null.
     /** @type {Fields[]} */
     const jobs = stored.jobs ?? [];
-    const receipts = stored.receipts ?? [];
+    const deliveryRecords = stored.receipts ?? [];
     const floor = stored.floor ?? 0;
     for (const { args } of jobs) JSON.parse(args ?? "null"); // the agent would reject a report with invalid JSON
     const hasValidEntries = jobs.every(({ t, at }) => typeof t === "string" && typeof at === "number");
-    const isValid = line.startsWith("{") && hasValidEntries && Array.isArray(receipts) && typeof floor === "number";
-    return isValid ? new Header(jobs.map((fields) => new Entry(fields)), receipts, floor) : undefined;
+    const isValid = line.startsWith("{") && hasValidEntries && Array.isArray(deliveryRecords) && typeof floor === "number";
+    return isValid ? new Header(jobs.map((fields) => new Entry(fields)), deliveryRecords, floor) : undefined;
   } catch {
     return undefined;
   }

@@ -12,7 +12,7 @@ import { rejectNestedCall } from "./change.js";
 import { HandlerError, notStored, StateError } from "./error.js";
 import { idempotencyKeyOf } from "./header.js";
 import { keyOf } from "./owner.js";
-import { untilAborted } from "./turns.js";
+import { untilAborted } from "./deadline_lock.js";
 
 /**
  * How long a result is kept after its commit has failed. Each failure of the database renews that time. A further

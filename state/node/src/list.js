@@ -17,7 +17,8 @@ export function* list(page, shape, initial) {
     // exist until the key's next load.
     const { text, storedHeader } = shape.read({ identity, epoch: NO_EPOCH }, column);
     const pending = storedHeader.entries.map((entry) => entry.fields()).filter(({ sent }) => !sent);
-    // Skip a deleted key, whose row may remain for its receipts or its floor, unless it has pending jobs or messages.
+    // The row of a deleted key may remain for its delivery records or its floor. Skip that key, unless it has pending
+    // jobs or messages.
     if (text !== null || pending.length > 0) yield { key: keyOf(identity), value: JSON.parse(text ?? initial), jobs: pending.map(listedJobOf) };
   }
 }

@@ -155,7 +155,7 @@ export class MemoryRunner {
 
   /**
    * Delivers the messages of a lane. In a unit test, no copy of a message can still be in flight, so the receiver
-   * forgets the receipts immediately.
+   * forgets the delivery records immediately.
    *
    * @param {Work} work
    * @param {string} to

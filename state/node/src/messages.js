@@ -1,5 +1,5 @@
 // The receiver's side of messages. A sender repeats a delivery until it is acknowledged. So the receiver stores each
-// message's change together with the message's token, as a receipt, and skips a message for which it has a receipt.
+// message's change together with the message's token, as a delivery record, and skips a message that has such a record.
 // A delivery that applies nothing writes nothing. berth's docs/internals/jobs.md explains why that is safe.
 
 /** @import { MessageHandler } from "../index.js" */
@@ -12,10 +12,10 @@ import { HandlerError, notStored, StateError } from "./error.js";
 import { keyOf, kindOf } from "./owner.js";
 
 /**
- * The same limit as in Go's package jobs. While a key has this many receipts, further messages wait in their senders'
- * rows.
+ * The same limit as in Go's package jobrow. While a key has this many delivery records, further messages wait in their
+ * senders' rows.
  */
-const RECEIPTS_MAX = 20_000;
+const DELIVERY_RECORDS_MAX = 20_000;
 
 /**
  * @typedef {{ from: string, isForget?: boolean, messages: Fields[] }} Delivery in the sender's order
@@ -28,7 +28,7 @@ const RECEIPTS_MAX = 20_000;
 
 /**
  * Is thrown for a message whose stamp is not above the receiver's floor. It may be a late copy of a message whose
- * receipt is already forgotten. If it is no copy, its sender retries it with a higher stamp.
+ * delivery record is already forgotten. If it is no copy, its sender retries it with a higher stamp.
  */
 class BelowFloor extends Error {
   /** @param {number} floor */
@@ -84,15 +84,17 @@ export class Messages {
    */
   #apply(owner, from, { t: token, name, args, stamp = 0, traceparent }, previous, row) {
     const { header } = row;
-    if (previous && !header.hasReceipt(previous.t)) throw notStored("an earlier message of this sender has failed");
-    if (header.hasReceipt(token)) return row; // a repeat, because an earlier ack was lost
+    if (previous && !header.hasDeliveryRecord(previous.t)) throw notStored("an earlier message of this sender has failed");
+    if (header.hasDeliveryRecord(token)) return row; // a repeat, because an earlier ack was lost
     if (stamp <= header.floor) throw new BelowFloor(header.floor);
-    if (header.receipts.length >= RECEIPTS_MAX) throw notStored(`${owner.identity} already has ${RECEIPTS_MAX} receipts`);
+    if (header.deliveryRecords.length >= DELIVERY_RECORDS_MAX) {
+      throw notStored(`${owner.identity} already has ${DELIVERY_RECORDS_MAX} receipts`);
+    }
 
     const handler = this.#handlers.get(name);
     if (!handler) throw notStored(`the option messages of the kind ${kindOf(owner.identity)} has no ${name} in this release`);
     const message = messageOf(args, { kind: kindOf(from), key: keyOf(from) });
-    const received = { text: row.text, header: header.withReceipt(token) };
+    const received = { text: row.text, header: header.withDeliveryRecord(token) };
     return this.#parts.changes.applyOfHandler(owner, (value, key) => handler(value, key, message), received, traceparent);
   }
 
@@ -102,7 +104,7 @@ export class Messages {
    * @returns {Promise<Outcome>}
    */
   async #forget(owner, messages) {
-    await this.#parts.keys.call(owner, ({ text, header }) => ({ text, header: header.withoutReceipts(messages) }), "agent");
+    await this.#parts.keys.call(owner, ({ text, header }) => ({ text, header: header.withoutDeliveryRecords(messages) }), "agent");
     return { applied: messages.length };
   }
 }

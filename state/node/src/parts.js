@@ -18,7 +18,7 @@ import { Reports } from "./reports.js";
 import { Shape } from "./shape.js";
 import { serveSweep } from "./sweep.js";
 import { Table } from "./table.js";
-import { Turns } from "./turns.js";
+import { DeadlineLock } from "./deadline_lock.js";
 import { Watches } from "./watches.js";
 
 /**
@@ -34,13 +34,13 @@ import { Watches } from "./watches.js";
  */
 export async function openParts(pool, kind, initial, options) {
   const parts = buildParts(pool, kind, initial, options);
-  const { database, table, shape, agent, turns, jobs, messages, reports, isInMemory } = parts;
+  const { database, table, shape, agent, deadlineLock, jobs, messages, reports, isInMemory } = parts;
 
   await table.ensure();
   if (database instanceof GroupedDatabase) await database.inspect();
   const tableId = isInMemory ? "" : await table.identify();
-  const hasDeadline = turns !== undefined;
-  const removeFromRegistry = register({ pool, table: options.table, tableId, kind, turns, hasAlarms: hasDeadline || options.hasJobs });
+  const hasDeadline = deadlineLock !== undefined;
+  const removeFromRegistry = register({ pool, table: options.table, tableId, kind, deadlineLock, hasAlarms: hasDeadline || options.hasJobs });
 
   const runnables = pool instanceof MemoryStore && options.hasJobs ? pool.runnables : undefined;
   if (jobs && messages && reports) runnables?.set(kind, { table, jobs, messages, reports, policies: options.policies });
@@ -77,13 +77,13 @@ function buildParts(pool, kind, initial, options) {
   const reports = hasJobs ? new Reports(agent) : undefined;
   const watches = new Watches(agent);
   const keys = new Keys({ table, alarm, agent, copies, reports, watches });
-  const turns = alarm && onDeadline && new Turns(keys, alarm, (headers, text, signal) => onDeadline(headers, JSON.parse(text ?? initial), { signal }));
+  const deadlineLock = alarm && onDeadline && new DeadlineLock(keys, alarm, (headers, text, signal) => onDeadline(headers, JSON.parse(text ?? initial), { signal }));
 
   /** @type {JobParts["store"]} */
-  const store = (owner, edit) => (turns ? turns.call(owner, edit, undefined, "agent") : keys.call(owner, edit, "agent"));
+  const store = (owner, edit) => (deadlineLock ? deadlineLock.call(owner, edit, undefined, "agent") : keys.call(owner, edit, "agent"));
   const jobs = reports && new Jobs(options.jobs, { keys, changes, reports, store });
   const messages = reports && new Messages(options.messages, { keys, changes, reports, store });
-  return { kind, initial, shape, changes, database, table, isInMemory, agent, alarm, reports, watches, keys, turns, jobs, messages };
+  return { kind, initial, shape, changes, database, table, isInMemory, agent, alarm, reports, watches, keys, deadlineLock, jobs, messages };
 }
 
 /**

@@ -1,6 +1,6 @@
 // Knows the States that are open in this process, and refuses one that would disturb another.
 
-/** @import { Turns } from "./turns.js" */
+/** @import { DeadlineLock } from "./deadline_lock.js" */
 import { MemoryStore } from "./memory.js";
 
 /**
@@ -9,7 +9,7 @@ import { MemoryStore } from "./memory.js";
  * @property {string} table its name
  * @property {string} tableId empty in memory, or if the table has none
  * @property {string} kind
- * @property {Turns | undefined} turns only with a deadline
+ * @property {DeadlineLock | undefined} deadlineLock only with a deadline
  * @property {boolean} hasAlarms whether it has a deadline, jobs or messages
  */
 
@@ -65,11 +65,11 @@ function sharesAlarms(a, b) {
 }
 
 /**
- * Returns the turns of the State of a kind that was last opened or called, which is that of the running test.
+ * Returns the DeadlineLock of the State of a kind that was last opened or called, which is that of the running test.
  *
  * @param {string} kind
  */
-export function turnsOf(kind) {
-  const candidates = [...timed].flatMap((entry) => (entry.kind === kind && entry.turns) || []);
+export function deadlineLockOf(kind) {
+  const candidates = [...timed].flatMap((entry) => (entry.kind === kind && entry.deadlineLock) || []);
   return candidates.sort((a, b) => a.lastUse - b.lastUse).at(-1);
 }

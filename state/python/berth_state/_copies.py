@@ -8,7 +8,7 @@ from ._owner import Owner
 from ._table import Copy
 
 ENTRY_BYTES = 400  # for the objects around the two strings
-TOKEN_BYTES = 300  # for a job, a message or a receipt, besides its JSON
+TOKEN_BYTES = 300  # for a job, a message or a delivery record, besides its JSON
 
 
 class Copies:
@@ -60,7 +60,7 @@ class Copies:
 def _size_of(identity: str, copy: Copy) -> int:
     strings = _size_of_string(identity) + _size_of_string(copy.text or "")
     header = copy.header
-    tokens = len(header.texts) + len(header.receipts)
+    tokens = len(header.texts) + len(header.delivery_records)
     # A character of an entry may take four bytes, and an ID is there twice.
     return ENTRY_BYTES + strings + tokens * TOKEN_BYTES + 5 * header.entries_bytes
 

@@ -1,12 +1,12 @@
-"""The receiver's side of messages, as in Header.Receive of Go's package jobs.
+"""The receiver's side of messages, as in Header.Receive of Go's package jobrow.
 
 A sender repeats a delivery until it is acknowledged. Four rules make each message take effect
 exactly once, and in order:
 
-1. The receiver stores a message's change together with the message's token, as a receipt. It skips
-   a message for which it already has a receipt.
-2. Receipts must not pile up. Once the sender has stored that a message has arrived, it tells the
-   receiver to forget the receipt. The receiver then raises its floor to the message's stamp.
+1. The receiver stores a message's change together with the message's token, as a delivery record.
+   It skips a message for which it already has a record.
+2. Records must not pile up. Once the sender has stored that a message has arrived, it tells the
+   receiver to forget the record. The receiver then raises its floor to the message's stamp.
 3. An earlier owner of the sender may have been frozen, and deliver a copy after that. So the
    receiver rejects each message whose stamp is not above the floor. If that message was no copy,
    the sender retries it with a higher stamp.
@@ -26,7 +26,7 @@ from ._error import not_stored, text_of
 from ._header import Entry
 from ._job import Message, Sender, message_of
 from ._kind import Kind
-from ._limits import BATCH_BYTES_MAX, RECEIPTS_MAX
+from ._limits import BATCH_BYTES_MAX, DELIVERY_RECORDS_MAX
 from ._link import Frame
 from ._log import logger
 from ._owner import Owner
@@ -78,37 +78,37 @@ class Delivery:
 
     def _receive(self, content: Content) -> Content:
         """Applies as many of the remaining messages as fit into one write."""
-        receipts = dict.fromkeys(content.header.receipts)
-        applied_before, receipts_before = self._applied, len(receipts)
+        records = dict.fromkeys(content.header.delivery_records)
+        applied_before, records_before = self._applied, len(records)
         size = 0
         for message in self._messages[self._applied :]:
-            if message["t"] not in receipts:  # with a receipt, it is a repeat
-                changed = self._apply(message, content, len(receipts))
+            if message["t"] not in records:  # with a delivery record, it is a repeat
+                changed = self._apply(message, content, len(records))
                 if changed is None:
                     break
                 content = changed
-                receipts[message["t"]] = None
+                records[message["t"]] = None
                 size += len(content.text or "")
             self._applied += 1
             if size >= BATCH_BYTES_MAX:
                 break
         if self._applied == applied_before:
             raise _Refused
-        if len(receipts) == receipts_before:
+        if len(records) == records_before:
             return content
         header = content.header.draft()
-        header.receipts = tuple(receipts)
+        header.delivery_records = tuple(records)
         return content._replace(header=header)
 
-    def _apply(self, message: Entry, content: Content, receipt_count: int) -> Content | None:
+    def _apply(self, message: Entry, content: Content, record_count: int) -> Content | None:
         """Returns the content after a message, or records a refusal and returns None."""
         assert self._kind.handlers
         identity, name = self._owner.identity, message["name"]
         function = self._kind.handlers.messages.get(name)
         if message.get("stamp", 0) <= content.header.floor:
             self._refusal = {"floor": content.header.floor}
-        elif receipt_count >= RECEIPTS_MAX:
-            self._fail(not_stored(f"{identity} already has {RECEIPTS_MAX} receipts"))
+        elif record_count >= DELIVERY_RECORDS_MAX:
+            self._fail(not_stored(f"{identity} already has {DELIVERY_RECORDS_MAX} receipts"))
         elif function is None:
             self._fail(not_stored(f"the option messages of {identity} has no message {name}"))
         else:
@@ -128,13 +128,16 @@ class Delivery:
         self._refusal = {"failure": text_of(error)}
 
     def _forget(self, content: Content) -> Content:
-        """Replaces the receipts of the messages by a higher floor."""
+        """Replaces the delivery records of the messages by a higher floor."""
         forgotten = {message["t"] for message in self._messages}
         header = content.header.draft()
-        header.receipts = tuple(token for token in header.receipts if token not in forgotten)
+        header.delivery_records = tuple(
+            token for token in header.delivery_records if token not in forgotten
+        )
         header.floor = max(header.floor, *(message.get("stamp", 0) for message in self._messages))
         self._applied = len(self._messages)
-        if (header.receipts, header.floor) == (content.header.receipts, content.header.floor):
+        has_same_records = header.delivery_records == content.header.delivery_records
+        if has_same_records and header.floor == content.header.floor:
             return content
         return content._replace(header=header)
 

@@ -23,7 +23,7 @@ from ._owner import Owner
 from ._table import Copy
 from ._time import NEVER, now_in_milliseconds
 
-# The agent sets the alarm for an entry at least this far ahead, as in Go's package jobs.
+# The agent sets the alarm for an entry at least this far ahead, as in Go's package jobrow.
 RECOVERY_DELAY_MILLISECONDS = 5000
 
 

@@ -2,8 +2,8 @@
 
 import threading
 
+from ._deadline_lock import Turn, is_in_turn
 from ._error import closed_error
-from ._turns import Turn, is_in_turn
 
 
 class Gate:

@@ -8,9 +8,9 @@ import asyncio
 import time
 from typing import Literal
 
-from ._asyncpg import AsyncDatabase, Lease
+from ._asyncpg import AsyncDatabase, Checkout
 from ._error import StateError
-from ._group_queue import GroupQueue, Member, run_shared
+from ._group_queue import GroupQueue, PendingRow, run_shared
 from ._group_sql import is_lock_timeout, is_rejection
 from ._steps import Result
 
@@ -29,24 +29,24 @@ Status = Literal["done", "locked", "failed"]  # "locked" if a lock has kept it f
 
 
 class GroupAttempts:
-    def __init__(self, database: AsyncDatabase, queue: GroupQueue, group: list[Member]) -> None:
+    def __init__(self, database: AsyncDatabase, queue: GroupQueue, group: list[PendingRow]) -> None:
         self.was_rejected = False  # the database has rejected one of the statements
         self._database = database
         self._queue = queue
         self._group = group
         self._failure: StateError | None = None  # of the first statement with an unknown outcome
 
-    async def run(self, lease: Lease, sql: str, repeated_sql: str) -> None:
-        """Settles all members. One gets "alone" only if no statement can have changed its row.
+    async def run(self, checkout: Checkout, sql: str, repeated_sql: str) -> None:
+        """Settles all rows. A row gets "alone" only if no statement can have changed it.
 
         repeated_sql also succeeds for a row that the first statement has changed.
         """
-        first = self._queue.start(self._send(lease, sql))
+        first = self._queue.start(self._send(checkout, sql))
         await asyncio.wait([first], timeout=REPEAT_AFTER_SECONDS)
 
         failures = 0
         backoff = BACKOFF_FIRST_SECONDS
-        while failures < FAILED_REPETITIONS_MAX and time.monotonic() < lease.end:
+        while failures < FAILED_REPETITIONS_MAX and time.monotonic() < checkout.end:
             if first.done() and first.result() != "failed":
                 break
             status = await self._repeat(repeated_sql)
@@ -58,27 +58,27 @@ class GroupAttempts:
             backoff = min(2 * backoff, BACKOFF_MAX_SECONDS)
 
         await first
-        for member in self._group:
+        for row in self._group:
             if self._failure:
-                member.fail(self._failure)
+                row.fail(self._failure)
             else:
-                member.resolve("alone")
+                row.resolve("alone")
 
     async def _repeat(self, sql: str) -> Status:
         try:
-            lease = await self._database.lease(self._group[0].query.statement)
+            checkout = await self._database.check_out(self._group[0].query.statement)
         except StateError:
             return "failed"
-        return await self._send(lease, sql)
+        return await self._send(checkout, sql)
 
-    async def _send(self, lease: Lease, sql: str) -> Status:
-        """Runs one statement for the members without a result, and passes on their results."""
-        members = [member for member in self._group if not member.outcome.done()]
-        if not members:
-            await self._database.release(lease)
+    async def _send(self, checkout: Checkout, sql: str) -> Status:
+        """Runs one statement for the rows without a result, and passes on their results."""
+        rows = [row for row in self._group if not row.outcome.done()]
+        if not rows:
+            await self._database.release(checkout)
             return "done"
         try:
-            outcomes = await run_shared(self._database, lease, sql, [m.query for m in members])
+            outcomes = await run_shared(self._database, checkout, sql, [row.query for row in rows])
         except StateError as error:
             if is_lock_timeout(error.__cause__):
                 return "locked"
@@ -87,7 +87,7 @@ class GroupAttempts:
                 return "failed"
             self.was_rejected = True
             return "done"
-        for member, outcome in zip(members, outcomes, strict=True):
+        for row, outcome in zip(rows, outcomes, strict=True):
             if isinstance(outcome, Result):
-                member.resolve(outcome)
+                row.resolve(outcome)
         return "locked" if "locked" in outcomes else "done"

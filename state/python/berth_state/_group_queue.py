@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Literal, Protocol, TypeVar
 
-from ._asyncpg import AsyncDatabase, Lease
+from ._asyncpg import AsyncDatabase, Checkout
 from ._error import StateError, copy_of
 from ._limits import GROUP_ROWS_MAX, GROUP_VALUE_LENGTH_MAX
 from ._sql import Statement
@@ -29,7 +29,7 @@ Outcome = Result | Literal["alone", "locked"]
 
 
 @dataclass(eq=False)
-class Member:
+class PendingRow:
     query: Query
     outcome: asyncio.Future[Outcome]
 
@@ -43,11 +43,11 @@ class Member:
 
 
 class Sender(Protocol):
-    async def run_group(self, group: list[Member], lease: Lease) -> None:
-        """Settles the members. A StateError fails those that have no outcome yet."""
+    async def run_group(self, group: list[PendingRow], checkout: Checkout) -> None:
+        """Settles the rows. A StateError fails those that have no outcome yet."""
 
-    def on_no_connection(self, group: list[Member], waited: float) -> None:
-        """May settle members, after a wait of so many seconds. The others get the pool's error."""
+    def on_no_connection(self, group: list[PendingRow], waited: float) -> None:
+        """May settle rows, after a wait of so many seconds. The others get the pool's error."""
 
 
 class GroupQueue:
@@ -58,8 +58,10 @@ class GroupQueue:
         self._statement = statement
         self._sender = sender
         self._tasks = Tasks()
-        self._waiting: list[Member] = []  # those for which no connection is requested yet
-        self._unsent: dict[Member, None] = {}  # those that are in no statement yet, oldest first
+        self._waiting: list[PendingRow] = []  # those for which no connection is requested yet
+        self._unsent: dict[
+            PendingRow, None
+        ] = {}  # those that are in no statement yet, oldest first
         self._is_draining = False
         self._bypassing: asyncio.Future[None] | None = None  # until it ends, or a group waits
         self._was_shared = False  # the last statement had several rows, as the next probably has
@@ -87,13 +89,13 @@ class GroupQueue:
                 self._bypassing = None
 
     def join(self, query: Query) -> Awaitable[Outcome]:
-        member = Member(query, asyncio.get_running_loop().create_future())
-        self._waiting.append(member)
-        self._unsent[member] = None
+        row = PendingRow(query, asyncio.get_running_loop().create_future())
+        self._waiting.append(row)
+        self._unsent[row] = None
         if not self._is_draining:
             self._is_draining = True
             self.start(self._drain())
-        return member.outcome
+        return row.outcome
 
     async def _drain(self) -> None:
         """A row waits only for the previous statement, and never for others to arrive."""
@@ -104,54 +106,54 @@ class GroupQueue:
             while self._waiting:
                 own = self._waiting[:GROUP_ROWS_MAX]
                 del self._waiting[:GROUP_ROWS_MAX]
-                if any(member in self._unsent for member in own):
+                if any(row in self._unsent for row in own):
                     sending = self._tasks.start(self._send(own))
                     await asyncio.wait([sending], timeout=STALL_SECONDS)
         finally:
             self._is_draining = False
 
-    async def _send(self, own: list[Member]) -> None:
+    async def _send(self, own: list[PendingRow]) -> None:
         """Takes a connection, and only then chooses the rows. So groups grow under slow commits.
 
-        Its own members depend on this connection, unless another statement has taken them.
+        Its own rows depend on this connection, unless another statement has taken them.
         """
-        group: list[Member] = []
-        lease = None
+        group: list[PendingRow] = []
+        checkout = None
         begin = time.monotonic()
         try:
             try:
-                lease = await self._database.lease(self._statement)
+                checkout = await self._database.check_out(self._statement)
             finally:
                 group += self._take(own, GROUP_ROWS_MAX)
             group += self._take(self._unsent, GROUP_ROWS_MAX - len(group))
             if group:
                 self._was_shared = len(group) > 1
-                await self._sender.run_group(group, lease)
+                await self._sender.run_group(group, checkout)
             else:
-                await self._database.release(lease)
+                await self._database.release(checkout)
         except StateError as error:
-            if lease is None:
+            if checkout is None:
                 self._sender.on_no_connection(group, time.monotonic() - begin)
-            for member in group:
-                member.fail(error)
+            for row in group:
+                row.fail(error)
         finally:
-            for member in group:
-                member.outcome.cancel()  # it is still pending if a shutdown has canceled this task
+            for row in group:
+                row.outcome.cancel()  # it is still pending if a shutdown has canceled this task
 
-    def _take(self, members: Iterable[Member], count_max: int) -> list[Member]:
+    def _take(self, rows: Iterable[PendingRow], count_max: int) -> list[PendingRow]:
         """Returns those that are in no statement yet, and keeps other statements from them."""
-        taken = list(islice((member for member in members if member in self._unsent), count_max))
-        for member in taken:
-            del self._unsent[member]
+        taken = list(islice((row for row in rows if row in self._unsent), count_max))
+        for row in taken:
+            del self._unsent[row]
         return taken
 
 
 async def run_shared(
-    database: AsyncDatabase, lease: Lease, sql: str, queries: list[Query]
+    database: AsyncDatabase, checkout: Checkout, sql: str, queries: list[Query]
 ) -> list[Outcome]:
     """Runs a shared statement once, and returns an outcome for each row."""
     shared = Query(queries[0].statement, (json.dumps([query.arguments for query in queries]),))
-    rows = await database.send(lease, shared, "fetch", sql, is_shared=True)
+    rows = await database.send(checkout, shared, "fetch", sql, is_shared=True)
 
     outcomes: list[Outcome] = ["locked"] * len(queries)
     for position, is_done, *columns in rows:

@@ -2,7 +2,7 @@
 
     j{"jobs":[{"t":"57344-Q3...","name":"answer","at":1799000000000}],"receipts":[],"floor":0}
 
-berth's docs/internals/jobs.md describes the fields. Go's package jobs follows the same rules.
+berth's docs/internals/jobs.md describes the fields. Go's package jobrow follows the same rules.
 """
 
 import json
@@ -43,8 +43,8 @@ class Header:
     tokens_by_id: dict[str, str] = field(default_factory=dict)
     entries_bytes: int = 0  # the size of the texts, with a comma for each
     # The tokens of the messages that this key has applied, and that their senders may still repeat.
-    receipts: tuple[str, ...] = ()
-    floor: int = 0  # the highest stamp of a message whose receipt is forgotten
+    delivery_records: tuple[str, ...] = ()
+    floor: int = 0  # the highest stamp of a message whose delivery record is forgotten
 
     # The entries that have changed since the last load or write: their tokens, which the agent gets
     # in the next report, and their earliest time, which the alarm must cover.
@@ -56,7 +56,7 @@ class Header:
             self.texts.copy(),
             self.tokens_by_id.copy(),
             self.entries_bytes,
-            self.receipts,
+            self.delivery_records,
             self.floor,
             self.changed.copy(),
             self.earliest_changed,
@@ -152,10 +152,10 @@ class Header:
 
         An empty header is left out, so that a State without jobs can read the row again.
         """
-        if not (self.texts or self.receipts or self.floor):
+        if not (self.texts or self.delivery_records or self.floor):
             return value
-        entries, receipts = ",".join(self.texts.values()), print_json(self.receipts)
-        fields = f'"jobs":[{entries}],"receipts":{receipts},"floor":{self.floor}'
+        entries, records = ",".join(self.texts.values()), print_json(self.delivery_records)
+        fields = f'"jobs":[{entries}],"receipts":{records},"floor":{self.floor}'
         return f"{PREFIX}{{{fields}}}\n{value or ''}"
 
     def _put(self, entry: Entry, text: str) -> None:
@@ -213,7 +213,9 @@ def _entry_of(text: str) -> Entry:
 
 def _parse(fields: dict[str, Any]) -> Header:
     # Go prints an empty list as null.
-    header = Header(receipts=tuple(fields.get("receipts") or ()), floor=int(fields.get("floor", 0)))
+    header = Header(
+        delivery_records=tuple(fields.get("receipts") or ()), floor=int(fields.get("floor", 0))
+    )
     for entry in fields.get("jobs") or ():
         if not isinstance(entry["t"], str) or not isinstance(entry["name"], str):
             raise TypeError("a token or a name is no string")

@@ -1,9 +1,9 @@
 """Lets the deliveries for one key share a write, in a State with threads.
 
 Each delivery has a thread, which waits for the key's lock. A delivery that must write also applies
-the ones that are waiting. Once their threads have the lock, they find their receipts, and write
-nothing. If that write has failed, they find none, and apply their messages themselves. So no thread
-needs the outcome of another.
+the ones that are waiting. Once their threads have the lock, they find their delivery records, and
+write nothing. If that write has failed, they find none, and apply their messages themselves. So no
+thread needs the outcome of another.
 """
 
 import threading

@@ -36,7 +36,7 @@ class Listed(tuple[str, T], Generic[T]):
 
 
 def listed_jobs(header: Header) -> list[ListedJob]:
-    """Omits the messages that have arrived, and only wait until their receipts are forgotten."""
+    """Omits the messages that have arrived, and only wait for the receiver to forget them."""
     return [
         ListedJob(
             name=entry["name"],

@@ -84,7 +84,7 @@ var defaultGroupMutants = []mutant{
 	{"default-tenants", asyncpg, "_asyncpg_hooks.py", "if may_depend_on_caller(pool):", "if False:"},
 	{"default-tenants-in-driver", asyncpg, "_asyncpg_hooks.py", "is_pool_patched or ", ""},
 	{"default-connection-for-each-call", asyncpg, "_asyncpg_hooks.py", "_max_queries == 1", "_max_queries == 0"},
-	{"default-query-logger", asyncpg, "_groups.py", "if has_query_logger(lease.connection):", "if False:"},
+	{"default-query-logger", asyncpg, "_groups.py", "if has_query_logger(checkout.connection):", "if False:"},
 	{"default-audit-trigger", asyncpg, "_groups.py", "self._is_plain = await self._check_table()", "self._is_plain = True"},
 	{"default-later-trigger", asyncpg, "_group_sql.py", "_GUARD if checks_table", "_GUARD if False"},
 	{"default-later-trigger", asyncpg, "_groups.py", "if attempts.was_rejected and not self._is_forced:", "if False:"},

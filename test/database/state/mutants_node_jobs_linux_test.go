@@ -27,7 +27,7 @@ var nodeJobMutants = []mutant{
 	{"job-alarm-earlier", pg, "entry_alarm.js", "header.earliest >= this.#setFor", "header.earliest === NEVER || this.#setFor < NEVER"},
 	{"job-late-schedule", pg, "agent_calls.js", `undefined, "end")`, `undefined, "begin")`},
 	{"job-read-sets-alarm", pg, "entry_alarm.js", "await this.cover(header);", ""},
-	{"run-jobs-fake-timers", pg, "parts.js", "(turns ? turns.call", "(false ? turns.call"},
+	{"run-jobs-fake-timers", pg, "parts.js", "(deadlineLock ? deadlineLock.call", "(false ? deadlineLock.call"},
 
 	{"report-changes", pg, "reports.js", "next !== entry", "true"},
 	{"report-changes", pg, "reports.js", "!this.finishing.has(token)", "true"},
@@ -76,13 +76,13 @@ var nodeJobMutants = []mutant{
 
 	{"message-sender-deleted", pg, "header.js", "!entry.isMessage", "true"},
 	{"message-receiver-deleted", pg, "header.js", " && this.floor === 0", ""},
-	{"message-twice", pg, "messages.js", "if (header.hasReceipt(token)) return row;", ""},
+	{"message-twice", pg, "messages.js", "if (header.hasDeliveryRecord(token)) return row;", ""},
 	{"message-forget", pg, "header.js", "Math.max(this.floor, ", "Math.max("},
 	{"message-receiver-deleted", pg, "messages.js", "stamp <= header.floor", "stamp < header.floor"},
-	{"message-handler-error", pg, "messages.js", "previous && !header.hasReceipt(previous.t)", "false"},
+	{"message-handler-error", pg, "messages.js", "previous && !header.hasDeliveryRecord(previous.t)", "false"},
 	{"message-handler-state-error", pg, "change.js", "throw new HandlerError(error);", "throw error;"},
 	{"message-unknown-name", pg, "messages.js", "if (!handler) throw", "if (false) throw"},
-	{"message-receipts-max", pg, "messages.js", "header.receipts.length >= RECEIPTS_MAX", "false"},
+	{"message-records-max", pg, "messages.js", "header.deliveryRecords.length >= DELIVERY_RECORDS_MAX", "false"},
 
 	{"watch-changes", pg, "watches.js", "text !== last", "true"},
 	{"watch-slow-reader", pg, "watches.js", "if (!this.#hasNews) ", ""},

@@ -53,12 +53,14 @@ func (d *timed) schedule(o options) string {
 
 // rowHeader is the JSON of a header. Unlike jobrow.ParseHeader, the tests decode it strictly.
 type rowHeader struct {
-	Entries  []jobrow.Entry `json:"jobs"`
-	Receipts []string       `json:"receipts"`
-	Floor    int64          `json:"floor"`
+	Entries         []jobrow.Entry `json:"jobs"`
+	DeliveryRecords []string       `json:"receipts"`
+	Floor           int64          `json:"floor"`
 }
 
-func (h rowHeader) isEmpty() bool { return len(h.Entries) == 0 && len(h.Receipts) == 0 && h.Floor == 0 }
+func (h rowHeader) isEmpty() bool {
+	return len(h.Entries) == 0 && len(h.DeliveryRecords) == 0 && h.Floor == 0
+}
 
 // splitRow returns the stored header, and the rest of the column.
 func (s *session) splitRow() (h rowHeader, rest string) {
@@ -118,7 +120,7 @@ func toJSON(value any) json.RawMessage {
 
 // columnWith returns a column with entries, as another release would store it.
 func columnWith(rest string, entries ...jobrow.Entry) string {
-	return fmt.Sprintf("j%s\n%s", toJSON(rowHeader{Entries: entries, Receipts: []string{}}), rest)
+	return fmt.Sprintf("j%s\n%s", toJSON(rowHeader{Entries: entries, DeliveryRecords: []string{}}), rest)
 }
 
 // storedJob returns a job of an earlier owner. at is in Unix seconds.

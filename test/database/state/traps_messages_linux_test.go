@@ -19,21 +19,21 @@ var messageTraps = []trap{
 	{"message-burst", all, withJobs(burstSharesWrites)},
 	{"message-reply", all, withJobs(repliesToMessage)},
 	{"message-reply-without-alarm", all, withJobs(replyWithoutAlarm)},
-	{"message-write-lands", all, withJobs(failedReceipt(true))},
-	{"message-write-late", all, withJobs(failedReceipt(false))},
-	{"message-forget", all, withJobs(forgetsReceipts)},
+	{"message-write-lands", all, withJobs(failedDeliveryRecord(true))},
+	{"message-write-late", all, withJobs(failedDeliveryRecord(false))},
+	{"message-forget", all, withJobs(forgetsDeliveryRecords)},
 	{"message-receiver-deleted", all, withJobs(receiverDeleted)},
 	{"message-below-floor", all, withJobs(belowFloor)},
 	{"message-handler-error", all, withJobs(receiverThrows(throwError, "sold out"))},
 	{"message-handler-state-error", all, withJobs(receiverThrows(throwStateError, "another key has moved"))},
 	{"message-unknown-name", all, withJobs(unknownMessage)},
-	{"message-receipts-max", all, withJobs(tooManyReceipts)},
+	{"message-records-max", all, withJobs(tooManyDeliveryRecords)},
 }
 
-func (s *session) wantReceipts(floor int64, receipts ...string) {
+func (s *session) wantDeliveryRecords(floor int64, records ...string) {
 	s.t.Helper()
-	if got := s.header(); got.Floor != floor || fmt.Sprint(got.Receipts) != fmt.Sprint(receipts) {
-		s.t.Fatalf("got the floor %d and the receipts %q, want %d and %q", got.Floor, got.Receipts, floor, receipts)
+	if got := s.header(); got.Floor != floor || fmt.Sprint(got.DeliveryRecords) != fmt.Sprint(records) {
+		s.t.Fatalf("got the floor %d and the delivery records %q, want %d and %q", got.Floor, got.DeliveryRecords, floor, records)
 	}
 }
 
@@ -69,12 +69,12 @@ func receivesMessages(d *timed) {
 	signature := jobrow.Entry{Token: "c", Name: "sign", At: 5, Stamp: 5}
 	d.deliver(adding("a", 7), adding("b", 6), signature).wantApplied(3)
 	d.wantRow(nil, "a", "b", "shop", "a/é")
-	d.wantReceipts(0, "a", "b", "c")
+	d.wantDeliveryRecords(0, "a", "b", "c")
 	d.wantWrites(1)
 	d.wantSets(0)
 }
 
-// The ack was lost. A receipt counts even below the floor, and for the next owner.
+// The ack was lost. A delivery record counts even below the floor, and for the next owner.
 func deliveredTwice(d *timed) {
 	d.deliver(adding("a", 5)).wantApplied(1)
 	d.forget(adding("other", 6))
@@ -82,7 +82,7 @@ func deliveredTwice(d *timed) {
 	d.wantRow(nil, "a", "b")
 }
 
-// A receipt that the owner has only loaded may not be durable, so the first repeat under an epoch is written.
+// A delivery record that the owner has only loaded may not be durable, so the first repeat under an epoch is written.
 func deliveryAppliesNothing(d *timed) {
 	d.forget(adding("other", 4))
 	d.deliver(adding("a", 5)).wantApplied(1)
@@ -99,12 +99,12 @@ func deliveryAppliesNothing(d *timed) {
 	d.wantWrites(3)
 }
 
-// The earlier owner's copy lacks the receipt, so it must not report that receipt as forgotten.
+// The earlier owner's copy lacks the delivery record, so it must not report that delivery record as forgotten.
 func staleReceiver(d *timed) {
 	d.deliver(adding("a", 5)).wantApplied(1)
 	d.under(2).deliver(adding("b", 6)).wantApplied(1)
 	d.post(jobrow.Delivery{IsForget: true, Messages: []jobrow.Entry{adding("b", 6)}}).wantNoneApplied()
-	d.wantReceipts(0, "a", "b")
+	d.wantDeliveryRecords(0, "a", "b")
 }
 
 // The deliveries that wait for a write share the next one. One that fails affects no other.
@@ -161,7 +161,7 @@ func replyWithoutAlarm(d *timed) {
 	d.get().wantItems("a", "b")
 }
 
-func failedReceipt(landsFirst bool) func(*timed) {
+func failedDeliveryRecord(landsFirst bool) func(*timed) {
 	return func(d *timed) {
 		write := d.holdWrite("once")
 		failed := d.deliver(adding("once", 5))
@@ -180,16 +180,16 @@ func failedReceipt(landsFirst bool) func(*timed) {
 }
 
 // The floor never falls.
-func forgetsReceipts(d *timed) {
+func forgetsDeliveryRecords(d *timed) {
 	d.deliver(adding("a", 5), adding("b", 9), adding("c", 7)).wantApplied(3)
 	d.forget(adding("b", 9), adding("a", 5))
-	d.wantReceipts(9, "c")
+	d.wantDeliveryRecords(9, "c")
 	d.forget(adding("c", 7))
-	d.wantReceipts(9)
+	d.wantDeliveryRecords(9)
 	d.wantRow(nil, "a", "b", "c")
 }
 
-// A frozen sender's copies arrive before and after the receipt is forgotten.
+// A frozen sender's copies arrive before and after the delivery record is forgotten.
 func receiverDeleted(d *timed) {
 	d.deliver(adding("a", 5)).wantApplied(1)
 	d.do("delete").wantSuccess()
@@ -215,7 +215,7 @@ func receiverThrows(how step, failure string) func(*timed) {
 		failing := message("b", 6, appendItem("lost"), scheduleID("lost"), how)
 		d.deliver(adding("a", 5), failing, adding("c", 7)).wantStopAt(1, failure, true)
 		d.wantRow(nil, "a")
-		d.wantReceipts(0, "a")
+		d.wantDeliveryRecords(0, "a")
 	}
 }
 
@@ -226,13 +226,13 @@ func unknownMessage(d *timed) {
 		d.deliver(adding("a", 5), unknown, adding("c", 7)).wantStopAt(1, name, false)
 	}
 	d.wantRow(nil, "a")
-	d.wantReceipts(0, "a")
+	d.wantDeliveryRecords(0, "a")
 }
 
-func tooManyReceipts(d *timed) {
+func tooManyDeliveryRecords(d *timed) {
 	full := rowHeader{Entries: []jobrow.Entry{}}
 	for i := range jobrow.DeliveryRecordsMax - 1 {
-		full.Receipts = append(full.Receipts, fmt.Sprint(i))
+		full.DeliveryRecords = append(full.DeliveryRecords, fmt.Sprint(i))
 	}
 	d.insertKey("1", fmt.Sprintf("j%s\n", toJSON(full)))
 	d.deliver(adding("a", 5), adding("b", 6)).wantStopAt(1, "receipts", false)

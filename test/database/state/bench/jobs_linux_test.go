@@ -80,7 +80,7 @@ func (c *counters) runRows(b *testing.B, peerRate float64) {
 		})
 	}
 	// A full load comes first, while V8 is still compiling. The others come last, because their alarms and
-	// receipts would outlast the warm-up of a paced row.
+	// delivery records would outlast the warm-up of a paced row.
 	row("full-update", fullLoad("update"), "")
 	row("paced-update", pacedLoad("update"), "")
 	row("paced-job", pacedLoad("job"), "paced-update")

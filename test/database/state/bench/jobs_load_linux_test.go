@@ -33,7 +33,7 @@ func loadOnOneKey(hasWaitingJobs bool) jobLoad {
 }
 
 const (
-	// jobsWarmUp lets the measurement begin with the alarms and the ends of receipts that earlier requests
+	// jobsWarmUp lets the measurement begin with the alarms and the ends of delivery records that earlier requests
 	// cause. Those stand in for the ones that follow its end.
 	jobsWarmUp = 5 * time.Second
 	// messageBacklogMax keeps the callers from outrunning the deliveries, which would then go in large batches.

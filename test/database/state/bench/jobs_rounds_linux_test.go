@@ -37,7 +37,7 @@ func compareWorkRates(b *testing.B, services []*counters, load jobLoad) {
 		r.warmUp()
 		runs = append(runs, r)
 	}
-	// A turn leaves alarms and receipts, which take CPU time from the next turn. The order is the same in
+	// A turn leaves alarms and delivery records, which take CPU time from the next turn. The order is the same in
 	// each round, so each service always follows the other.
 	rates := make([][]float64, len(runs))
 	for b.Loop() {
@@ -76,11 +76,11 @@ func BenchmarkFanOut(b *testing.B) {
 	}
 }
 
-// receiptTime is how long a receiver keeps the receipt of a message, with time for its alarm.
-const receiptTime = 4500 * time.Millisecond
+// deliveryRecordTime is how long a receiver keeps the delivery record of a message, with time for its alarm.
+const deliveryRecordTime = 4500 * time.Millisecond
 
 // fanOut sends a message from one new key to each of n others. It returns the CPU time until all
-// messages have arrived, and their receipts have ended.
+// messages have arrived, and their delivery records have ended.
 func (c *counters) fanOut(b *testing.B, n int) time.Duration {
 	sender, receivers := c.newRun(b, jobLoad{}), c.newRun(b, jobLoad{})
 	cpuBefore, begin := c.cpuTime(), time.Now()
@@ -94,7 +94,7 @@ func (c *counters) fanOut(b *testing.B, n int) time.Duration {
 			b.Fatalf("got %d of %d messages after %v", receivers.countDone(), n, time.Since(begin))
 		}
 	}
-	time.Sleep(receiptTime)
+	time.Sleep(deliveryRecordTime)
 	c.awaitQuiet(b)
 	busy := c.busyTimeSince(cpuBefore, begin)
 	if got := receivers.countDone(); got != int64(n) {

@@ -274,7 +274,7 @@ func stateRows(b *testing.B, l language) (rows []row) {
 		add("Update with a message", operations("send"), "an update", operations("update"), 0)
 	}
 	rows = append(rows, repairRows(v, l.name)...)
-	// Messages go last, because their receipts are removed some seconds later.
+	// Messages go last, because their delivery records are removed some seconds later.
 	isMessage := func(r row) bool { return r.feature == "Update with a message" }
 	isOther := func(r row) bool { return !isMessage(r) }
 	return slices.Concat(slices.DeleteFunc(slices.Clone(rows), isMessage), slices.DeleteFunc(rows, isOther))

@@ -22,7 +22,8 @@ const FAILED_MAX = 10_000;
 
 let uses = 0;
 
-export class Turns {
+/** A DeadlineLock holds up the changes of a key while its onDeadline runs. A turn is the time for which it is held. */
+export class DeadlineLock {
   /** Orders the States by their last use. */
   lastUse = ++uses;
   #keys;

@@ -75,8 +75,11 @@ class Turn:
         return guarded
 
 
-class Turns:
-    """Has the turn of each running alarm. A key's next epoch waits for none of an earlier one."""
+class DeadlineLock:
+    """Holds up the changes of a key while its on_deadline runs, which is called a turn.
+
+    The lock belongs to one epoch of the key, so a hung on_deadline delays no later activation.
+    """
 
     def __init__(self) -> None:
         self._guard = threading.Lock()
