@@ -22,6 +22,7 @@ import (
 //   - The table, for example through a trigger. See isPlainTable.
 //
 // Open checks all three. Each shared statement checks the last two again, because they can change.
+// Options.GroupCommit skips all these checks, and changes nothing else.
 
 // groupGuard ends the sharing of statements once it could be observed. It is safe for concurrent use.
 type groupGuard struct {
@@ -86,12 +87,15 @@ func (g *groupGuard) stop(ctx context.Context, reason string) {
 // errObservable is the error of a shared statement that the guard has prevented or canceled.
 var errObservable = errors.New("a shared statement could be observed")
 
-// runGuarded runs a shared statement for the callers with the given contexts. ctx has none of their values. send
+// runShared runs a shared statement for the callers with the given contexts. ctx has none of their values. send
 // and isConclusive are those of [hedge]. After any error, each row needs its own statement.
-func runGuarded[T any](
+func runShared[T any](
 	ctx context.Context, g *groupGuard, callers []context.Context,
 	send func(context.Context) (T, error), isConclusive func(T) bool,
 ) (T, error) {
+	if g == nil { // Options.GroupCommit
+		return hedge(ctx, send, isConclusive)
+	}
 	var zero T
 	if !g.allows() { // the rows have queued before the guard stopped
 		return zero, errObservable

@@ -13,7 +13,6 @@ import (
 // No two of them can deadlock. They skip the rows that are locked. Only an insert waits, for another
 // insert of the same identity. Inserts come first, and all processes make them in the same order.
 // lock_timeout limits that wait, and any that an application's trigger or index adds.
-// group_lock.go has the exception: a row that keeps losing its lock waits for it.
 
 // inGroupStatement returns one of these statements for the table.
 func (t *table) inGroupStatement(statement string) string {
@@ -43,12 +42,11 @@ func withTableCheck(statement string) string {
 	return strings.Replace(statement, tableCheck, condition, 1)
 }
 
-// groupInput starts the statements that change rows. n is a row's position in the array, and $2 is
-// the lock_timeout in milliseconds.
+// groupInput starts the statements that change rows. n is a row's position in the array.
 const groupInput = `WITH input AS (
 	SELECT * FROM ROWS FROM (json_to_recordset($1::text::json) AS (identity text, epoch bigint, version bigint, value text))
 		WITH ORDINALITY AS t (identity, epoch, version, value, n)
-	WHERE (SELECT set_config('lock_timeout', $2::text, true)) IS NOT NULL ` + tableCheck + `
+	WHERE (SELECT set_config('lock_timeout', '50ms', true)) IS NOT NULL ` + tableCheck + `
 )`
 
 const (
@@ -58,10 +56,6 @@ const (
 	// rowExists is true or NULL.
 	rowExists = `(SELECT true FROM berth_state WHERE identity = input.identity LIMIT 1)`
 )
-
-// withRowWait returns a statement that waits for a locked row. Two of them could deadlock, unless each
-// gets only one row.
-func withRowWait(statement string) string { return strings.Replace(statement, " SKIP LOCKED", "", 1) }
 
 // groupWriteFor returns groupWrite for the values of an [Options.Schema]. PostgreSQL assigns json to a
 // column of text, json or jsonb, but text only to the first. With a schema number, a value is no JSON.
@@ -113,9 +107,7 @@ const (
 	verdictChanged verdict = 'c'
 	verdictEmpty   verdict = 'e' // a claim has inserted the row, so there is nothing to load
 	verdictLocked  verdict = 'l' // nothing, because another transaction has locked the row
-	verdictTimeout verdict = 't' // nothing, because the wait for another lock has timed out, as in a trigger
 	verdictAlone   verdict = 'a' // nothing: a statement for only this row must find out why
-	verdictSplit   verdict = 's' // the database has rejected the group, perhaps for another row
 )
 
 // groupLoad also takes the size of the largest value. It returns a JSON array, which has null for a

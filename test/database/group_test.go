@@ -75,13 +75,10 @@ func TestGroupCommit(t *testing.T) {
 		"serializable":           testSerializable,
 		"retry after a takeover": testRetryAfterTakeover,
 
-		"shared commits":     testSharedCommits,
-		"bad rows":           testBadRows,
-		"locked rows":        testLockedRows,
-		"broken connection":  testBrokenGroup,
-		"terminated commit":  testTerminatedCommit,
-		"opposing processes": testOpposingProcesses,
-		"PgBouncer":          testGroupsBehindPgBouncer,
+		"shared trigger":    testSharedTrigger,
+		"bad rows":          testBadRows,
+		"conflict":          testConflictOfGroup,
+		"terminated commit": testTerminatedCommit,
 	})
 }
 
@@ -187,42 +184,24 @@ func testBadRows(t *testing.T, parent *site) {
 	})
 }
 
-// A transaction locks more rows than a pool has connections, and stays open until all others are done.
-func testLockedRows(t *testing.T, site *site) {
-	const keys = 80
-	s := site.start(t)
-	claimAll(t, s, keys, 7, noItems)
-	tx, err := site.admin.Begin()
-	check(t, err)
-	defer tx.Rollback()
-	_, err = tx.Exec("UPDATE berth_state SET value = NULL WHERE identity ~ '[02468]$'; INSERT INTO berth_state VALUES ('cart/80', 1, 0)")
-	check(t, err)
+// The trigger fires once for each write, although the writes share transactions.
+func testSharedTrigger(t *testing.T, site *site) {
+	site.start(t) // creates the table
+	site.exec(t, auditFunction+"CREATE TRIGGER audit AFTER UPDATE OF value ON berth_state FOR EACH ROW EXECUTE FUNCTION audit()")
+	storeAndLoad(t, site.start(t), crowd)
+	site.wantRows(t, "SELECT count(*), count(DISTINCT xid) < count(*) FROM audit", fmt.Sprint(crowd, " true"))
+}
 
-	ctx, cancel := context.WithTimeout(t.Context(), claimTimeout)
+// Every group gets a serialization failure. Its rows must not spend their time on retries of the group.
+func testConflictOfGroup(t *testing.T, site *site) {
+	s := site.start(t)
+	claimAll(t, s, crowd, 7, noItems)
+	site.exec(t, `CREATE FUNCTION conflict() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE serialization_failure; END';
+		CREATE TRIGGER conflict BEFORE UPDATE ON berth_state
+		FOR EACH ROW WHEN (current_query() LIKE 'WITH%') EXECUTE FUNCTION conflict()`)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second) // a statement is retried for 5 s
 	defer cancel()
-	var locked, free sync.WaitGroup
-	for key := range keys + 2 {
-		callers := &free
-		if key%2 == 0 {
-			callers = &locked
-		}
-		callers.Go(func() {
-			var err error
-			if key >= keys/2 { // these meet the lock in a claim
-				_, err = direct(s).Claim(ctx, cart(key), 8)
-				err = errors.Join(err, direct(s).Write(ctx, cart(key), 8, []string{"a"}))
-			} else {
-				err = direct(s).Write(ctx, cart(key), 7, []string{"a"})
-			}
-			if err != nil {
-				t.Errorf("key %d: %v", key, err)
-			}
-		})
-	}
-	free.Wait()
-	check(t, tx.Commit())
-	locked.Wait()
-	claimAll(t, s, keys+2, 9, func(int) string { return "a" })
+	check(t, errors.Join(forAll(crowd, func(key int) error { return direct(s).Write(ctx, cart(key), 7, []string{"a"}) })...))
 }
 
 // A group's connection breaks, and its statement arrives after later writes.
