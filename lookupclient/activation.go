@@ -4,13 +4,12 @@ import (
 	"container/list"
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/berth/berth/lookupclient/internal/alarms"
+	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/placement"
 )
@@ -36,6 +35,9 @@ var (
 	ErrEvicted = errors.New("the activation was evicted")
 	// ErrStopTimeout indicates that a handler or [Kind.Deactivate] ran past [Kind.StopTimeout].
 	ErrStopTimeout = errors.New("the activation did not stop in time")
+	// ErrHandlerTimeout indicates that a handler or [Kind.Alarm] ran past [Kind.HandlerTimeout]. It is
+	// the cause of that handler's context, and of the activation's stop, if there is one.
+	ErrHandlerTimeout = gate.ErrHandlerTimeout
 )
 
 type stoppedError struct{}
@@ -55,33 +57,28 @@ type Activation struct {
 	// [State]. Set Value in [Kind.Activate]. After that, handlers and callbacks may read it.
 	Value any
 
-	cell    anyStateCell // of the kind's State, if any
-	scope   leaseclock.Scope
-	mu      sync.Mutex // guards confirmed and gate
-	kind    *hostedKind
-	failure atomic.Pointer[string] // the error text of a crash
-	// confirmed is nil until a request waits for the cluster to accept the confirmation. It is
+	kind  *hostedKind
+	scope leaseclock.Scope
+	gate  gate.Gate    // admits the requests, and gives them their turns
+	alarm keyAlarm     // sets and calls the identity's alarm
+	cell  anyStateCell // of the kind's State, if any
+
+	// confirmed is nil until a request waits for the cluster to accept the confirmation. Its channel is
 	// closed once the cluster has.
-	confirmed    chan struct{}
-	gate         requestGate
-	closed       atomic.Pointer[error]        // why the gate admits no requests; nil while it is open
+	confirmed    atomic.Pointer[chan struct{}]
+	failure      atomic.Pointer[string]       // the error text of a crash
 	recency      atomic.Pointer[list.Element] // its entry in kind.recent, if any
-	alarmBound   alarms.Bound                 // lets WakeBy skip a commit
+	jobDrainer   atomic.Pointer[jobDrainer]   // nil until the identity has a job or a message
 	currentState atomic.Uint32                // an activationState; only the loop changes it
 	owner        atomic.Bool                  // true from the confirmation until the release or a revocation
 	kept         atomic.Bool                  // see Kept
 	served       atomic.Bool                  // a handler has succeeded
-	storedWork   atomic.Int32                 // see privateActivation.BeginStoredWork
+	drainsJobs   atomic.Bool                  // a graceful stop lets no job start
 	uses         recentUses                   // empty without MemberConfig.HandOver
 
-	// mayHaveDeadline indicates that the kind's State has loaded a value. It does not change after
-	// Kind.Activate.
-	mayHaveDeadline bool
-	// hasRunBesideTurns indicates that the activation has had a job, or a handler in State.Watch.
-	hasRunBesideTurns atomic.Bool
-	// nestedBatch is the call from a serial identity that is inside State.Batch, or nil. There is at most one,
-	// because no request starts before that call has returned.
-	nestedBatch atomic.Pointer[request]
+	// These exempt the activation from the default Kind.IdleTimeout.
+	livesInMemory atomic.Bool
+	sockets       atomic.Int32 // upgraded connections, which may outlast their handlers
 
 	// Owned by the member's loop.
 	stopRequested bool          // a stop was requested, possibly before it became active
@@ -104,7 +101,7 @@ type Activation struct {
 // Work that uses this context may outlast its request, so the default of [Kind.IdleTimeout] no longer
 // stops the activation. A handler should use its own context.
 func (a *Activation) Context() context.Context {
-	a.markLivesInMemory()
+	a.livesInMemory.Store(true)
 	return a.scope.Context()
 }
 
@@ -168,26 +165,14 @@ func (a *Activation) requestStop(cause error) {
 // Work that waits for this channel may outlast its request, so the default of [Kind.IdleTimeout] no
 // longer stops the activation.
 func (a *Activation) Stopping() <-chan struct{} {
-	a.markLivesInMemory()
-	return a.stopping()
-}
-
-func (a *Activation) stopping() <-chan struct{} {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.closed.Load() != nil {
-		return alwaysReady
-	}
-	if a.gate.stopping == nil {
-		a.gate.stopping = make(chan struct{})
-	}
-	return a.gate.stopping
+	a.livesInMemory.Store(true)
+	return a.gate.Closing()
 }
 
 // stopCause returns why the activation admits no requests, or nil. It reads the clock.
 func (a *Activation) stopCause() error {
-	if cause := a.closed.Load(); cause != nil {
-		return *cause
+	if cause := a.gate.Cause(); cause != nil {
+		return cause
 	}
 	return a.scope.Cause()
 }
@@ -197,30 +182,21 @@ var errNotConfirmed = errors.New("the cluster has not yet confirmed that this me
 
 // confirmation returns a channel that is closed once the cluster has confirmed the activation.
 func (a *Activation) confirmation() <-chan struct{} {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.confirmed == nil {
-		a.confirmed = make(chan struct{})
+	if a.confirmed.Load() == nil {
+		a.confirmed.CompareAndSwap(nil, new(make(chan struct{})))
 	}
-	return a.confirmed
+	return *a.confirmed.Load()
 }
 
 // wasConfirmed reports whether the cluster has ever confirmed the activation.
-func (a *Activation) wasConfirmed() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.confirmed == alwaysReady
-}
+func (a *Activation) wasConfirmed() bool { return a.confirmed.Load() == &alwaysReady }
 
 // confirm records that the cluster has confirmed the activation.
 func (a *Activation) confirm() {
 	a.owner.Store(true)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.confirmed != nil {
-		close(a.confirmed)
+	if awaited := a.confirmed.Swap(&alwaysReady); awaited != nil {
+		close(*awaited)
 	}
-	a.confirmed = alwaysReady
 }
 
 // Fail marks the activation as crashed. It does not stop the activation: call it before

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/alarms"
+	"github.com/berth/berth/lookupclient/internal/gate"
 )
 
 // WakeBy makes the cluster call [Kind.Alarm] at t, even if the identity is no longer active by then.
@@ -32,8 +34,8 @@ import (
 //     WakeBy waits for at most half of [Kind.QueueTimeout] or [Config.Timeout], whichever is longer.
 //     A needless call may still follow.
 func (a *Activation) WakeBy(ctx context.Context, t time.Time) error {
-	a.recordWake()
-	_, err := a.setAlarm(ctx, t)
+	a.gate.RecordWake()
+	_, err := a.alarm.wakeBy(ctx, t)
 	return err
 }
 
@@ -47,12 +49,105 @@ func (a *Activation) WakeBy(ctx context.Context, t time.Time) error {
 // After [State.Batch], EndAlarm does nothing if a request has called WakeBy in the meantime.
 // Nor does it while the identity has a job or a pending message.
 func (a *Activation) EndAlarm(ctx context.Context) error {
-	if a.hasWakeSinceYield() || a.needsAlarmForJobs() {
+	if a.gate.HasWakeSinceYield() || a.needsAlarmForJobs() {
 		return nil
 	}
-	a.alarmBound.Disable()
+	return a.alarm.end(ctx)
+}
+
+// keyAlarm is an activation's end of its identity's alarm. It sets and ends the alarm, and calls Kind.Alarm. It is safe for
+// concurrent use. tableAlarms carries its requests to the leader, and alarmRecovery sets a lost alarm again.
+type keyAlarm struct {
+	activation *Activation
+	bound      alarms.Bound // a time by which the alarm is known to be due, which lets wakeBy skip a commit
+	// storedWork counts the jobs and the received messages in progress. Their alarms may use the leader's reserve.
+	storedWork atomic.Int32
+	// mayHaveDeadline indicates that the kind's State has loaded a value. It does not change after Kind.Activate.
+	mayHaveDeadline bool
+}
+
+// newRequest returns the request for a call of Kind.Alarm. That call is not stuck until it has had its AlarmTimeout,
+// and the time to return.
+func (k *keyAlarm) newRequest() *gate.Request {
+	a := k.activation
+	return a.newRequest(context.Background(), gate.Spec{Class: gate.Internal, TimeoutMin: a.kind.AlarmTimeout + a.kind.StopTimeout})
+}
+
+// limitWait limits a wait for the leader, so that the requests behind the caller get their turn.
+func (k *keyAlarm) limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	a := k.activation
+	if !a.kind.Serial || !a.gate.HasRequests() { // the caller holds no turn
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, max(a.host().client.callTimeout, a.kind.QueueTimeout/2))
+}
+
+// wakeBy implements [Activation.WakeBy]. It returns the alarm's new version, or zero if it has made no call.
+func (k *keyAlarm) wakeBy(ctx context.Context, t time.Time) (version uint64, err error) {
+	a := k.activation
+	if a.kind.Alarm == nil {
+		return 0, k.newError(apiv1.ReasonInvalidArgument, errors.New("the kind has no alarm callback"))
+	}
+	if a.state() == stateStarting {
+		return 0, k.newError(apiv1.ReasonInvalidArgument, errors.New("the identity is still being activated"))
+	}
+	atMs, err := alarms.Millis(t)
+	if err != nil {
+		return 0, k.newError(apiv1.ReasonInvalidArgument, err)
+	}
+	if a.state() == stateConfirming {
+		ctx, cancel := k.limitWait(ctx)
+		defer cancel()
+		if err := a.awaitConfirmation(ctx); err != nil {
+			return 0, k.timeoutError(ctx)
+		}
+	}
+	if a.LeaseLeft() <= 0 {
+		return 0, k.newError(apiv1.ReasonEpochMismatch, errPlacementEnded)
+	}
+	if k.bound.Covers(atMs) {
+		return 0, nil
+	}
+	return a.kind.table.alarms.set(ctx, a, atMs, 0)
+}
+
+func (k *keyAlarm) newError(reason apiv1.Reason, cause error) *Error {
+	return &Error{Reason: reason, Message: fmt.Sprintf("set the alarm of %v: %v", k.activation.Identity, cause), err: cause}
+}
+
+func (k *keyAlarm) timeoutError(ctx context.Context) error {
+	e := k.newError(apiv1.ReasonUnreachable, fmt.Errorf("no leader has responded: %w", context.Cause(ctx)))
+	e.ctxErr = ctx.Err()
+	return e
+}
+
+// call calls Kind.Alarm, and returns its result in Unix milliseconds, or zero.
+func (k *keyAlarm) call(ctx context.Context) (nextMs int64, err error) {
+	a := k.activation
+	ctx, cancel := context.WithTimeout(ctx, a.kind.AlarmTimeout)
+	defer cancel()
+	next, err := a.kind.Alarm(ctx, a)
+	if err != nil {
+		return 0, err
+	}
+	return k.nextMillis(next)
+}
+
+// nextMillis returns the time for the alarm, or zero. deadline is the application's, and may be zero.
+func (k *keyAlarm) nextMillis(deadline time.Time) (int64, error) {
+	next, err := k.activation.withJobsAlarm(deadline)
+	if err != nil || next.IsZero() {
+		return 0, err
+	}
+	return alarms.Millis(next)
+}
+
+// end ends the alarm, and disables the bound, so that each later WakeBy calls the cluster.
+func (k *keyAlarm) end(ctx context.Context) error {
+	a := k.activation
+	k.bound.Disable()
 	// The set yields the alarm's version, with which a delayed end cannot undo a later WakeBy.
-	version, err := a.setAlarm(ctx, time.Now().Add(time.Minute))
+	version, err := k.wakeBy(ctx, time.Now().Add(time.Minute))
 	if errors.Is(err, ErrLimit) {
 		return nil // it has no alarm
 	}
@@ -60,70 +155,4 @@ func (a *Activation) EndAlarm(ctx context.Context) error {
 		_, err = a.kind.table.alarms.set(ctx, a, 0, version)
 	}
 	return err
-}
-
-// limitAlarmWait limits a wait for the leader, so that the requests behind the caller get their turn.
-func (a *Activation) limitAlarmWait(ctx context.Context) (context.Context, context.CancelFunc) {
-	if !a.kind.Serial || !a.hasRequests() { // the caller holds no turn
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, max(a.host().client.callTimeout, a.kind.QueueTimeout/2))
-}
-
-// setAlarm implements WakeBy. It returns the alarm's new version, or zero if it has made no call.
-func (a *Activation) setAlarm(ctx context.Context, t time.Time) (version uint64, err error) {
-	if a.kind.Alarm == nil {
-		return 0, a.alarmError(apiv1.ReasonInvalidArgument, errors.New("the kind has no alarm callback"))
-	}
-	if a.state() == stateStarting {
-		return 0, a.alarmError(apiv1.ReasonInvalidArgument, errors.New("the identity is still being activated"))
-	}
-	atMs, err := alarms.Millis(t)
-	if err != nil {
-		return 0, a.alarmError(apiv1.ReasonInvalidArgument, err)
-	}
-	if a.state() == stateConfirming {
-		ctx, cancel := a.limitAlarmWait(ctx)
-		defer cancel()
-		if err := a.awaitConfirmation(ctx); err != nil {
-			return 0, a.alarmTimeoutError(ctx)
-		}
-	}
-	if a.LeaseLeft() <= 0 {
-		return 0, a.alarmError(apiv1.ReasonEpochMismatch, errPlacementEnded)
-	}
-	if a.alarmBound.Covers(atMs) {
-		return 0, nil
-	}
-	return a.kind.table.alarms.set(ctx, a, atMs, 0)
-}
-
-func (a *Activation) alarmError(reason apiv1.Reason, cause error) *Error {
-	return &Error{Reason: reason, Message: fmt.Sprintf("set the alarm of %v: %v", a.Identity, cause), err: cause}
-}
-
-func (a *Activation) alarmTimeoutError(ctx context.Context) error {
-	e := a.alarmError(apiv1.ReasonUnreachable, fmt.Errorf("no leader has responded: %w", context.Cause(ctx)))
-	e.ctxErr = ctx.Err()
-	return e
-}
-
-// callAlarm calls Kind.Alarm, and returns its result in Unix milliseconds, or zero.
-func (a *Activation) callAlarm(ctx context.Context) (nextMs int64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, a.kind.AlarmTimeout)
-	defer cancel()
-	next, err := a.kind.Alarm(ctx, a)
-	if err != nil {
-		return 0, err
-	}
-	return a.nextAlarmMillis(next)
-}
-
-// nextAlarmMillis returns the time for the alarm, or zero. deadline is the application's, and may be zero.
-func (a *Activation) nextAlarmMillis(deadline time.Time) (int64, error) {
-	next, err := a.withJobsAlarm(deadline)
-	if err != nil || next.IsZero() {
-		return 0, err
-	}
-	return alarms.Millis(next)
 }

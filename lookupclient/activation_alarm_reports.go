@@ -7,6 +7,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/alarms"
+	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
 	"github.com/berth/berth/lookupclient/internal/reports"
 )
@@ -63,7 +64,7 @@ func (x *tableAlarms) handleConfirmation(o *apiv1.HeldOutcome) {
 	}
 	key := reports.KeyOf(o.Held)
 	if a := x.table.current(key.Identity); a != nil && a.Epoch == key.Epoch && a.state() == stateConfirming {
-		x.tracker.Confirmed(key, &a.alarmBound, o.AlarmMs)
+		x.tracker.Confirmed(key, &a.alarm.bound, o.AlarmMs)
 	}
 }
 
@@ -77,7 +78,7 @@ func (x *tableAlarms) handleOrders(orders []*apiv1.AlarmOrder) {
 		}
 		var bound *alarms.Bound
 		if a := x.table.current(key.Identity); a != nil {
-			bound = &a.alarmBound
+			bound = &a.alarm.bound
 		}
 		if x.tracker.Begin(key, o.Version, bound) {
 			go x.run(x.incarnation, key) // not one of the member's tasks: Close may abandon a handler
@@ -97,12 +98,12 @@ func (x *tableAlarms) run(incarnation *leaseclock.Lease, key reports.Key) {
 		return
 	}
 	called := false
-	err = a.serve(newAlarmRequest(a), func(ctx context.Context, a *Activation) error {
+	err = a.serve(a.alarm.newRequest(), func(ctx *gate.Request, a *Activation) error {
 		called = true
 		nextMs, err := int64(0), errAlarmNoReturn
 		// A stop waits for this handler, so the result is queued before the release.
 		defer func() { x.report(incarnation, key, nextMs, err) }()
-		nextMs, err = a.callAlarm(ctx)
+		nextMs, err = a.alarm.call(ctx)
 		return err
 	})
 	if !called {
@@ -131,14 +132,14 @@ func (x *tableAlarms) report(incarnation *leaseclock.Lease, key reports.Key, nex
 // set asks the leader to set or end the activation's alarm, and waits for the outcome. It runs on the
 // caller's goroutine. See [alarms.Set] for atMs and ends.
 func (x *tableAlarms) set(ctx context.Context, a *Activation, atMs int64, ends uint64) (version uint64, err error) {
-	ctx, cancel := a.limitAlarmWait(ctx)
+	ctx, cancel := a.alarm.limitWait(ctx)
 	defer cancel()
 	incarnation := a.scope.Lease
 	s := x.request(a, atMs, ends)
 	select {
 	case o := <-s.Outcome:
 		if o.Reason != "" {
-			return 0, a.alarmError(apiv1.Reason(o.Reason), errors.New(o.Message))
+			return 0, a.alarm.newError(apiv1.Reason(o.Reason), errors.New(o.Message))
 		}
 		return o.Version, nil
 	case <-ctx.Done():
@@ -146,15 +147,15 @@ func (x *tableAlarms) set(ctx context.Context, a *Activation, atMs int64, ends u
 	case <-incarnation.Context().Done():
 	}
 	if cause := context.Cause(incarnation.Context()); cause != nil {
-		return 0, a.alarmError(apiv1.ReasonEpochMismatch, cause)
+		return 0, a.alarm.newError(apiv1.ReasonEpochMismatch, cause)
 	}
-	return 0, a.alarmTimeoutError(ctx)
+	return 0, a.alarm.timeoutError(ctx)
 }
 
 // request is set without the wait. Any goroutine may call it.
 func (x *tableAlarms) request(a *Activation, atMs int64, ends uint64) *alarms.Set {
-	s := &alarms.Set{Key: keyOf(a), AtMs: atMs, Ends: ends, Bound: &a.alarmBound, Outcome: make(chan *apiv1.AlarmOutcome, 1)}
-	s.IsForStoredWork = a.storedWork.Load() > 0
+	s := &alarms.Set{Key: keyOf(a), AtMs: atMs, Ends: ends, Bound: &a.alarm.bound, Outcome: make(chan *apiv1.AlarmOutcome, 1)}
+	s.IsForStoredWork = a.alarm.storedWork.Load() > 0
 	x.post(a.scope.Lease, func() { x.tracker.Add(s) })
 	return s
 }

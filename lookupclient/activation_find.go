@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/placement"
 )
 
@@ -22,7 +23,7 @@ const ownerLookupTimeout = 750 * time.Millisecond
 // Every error wraps ErrGone or ErrNoSuchIdentity.
 func (t *activationTable) activationFor(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
 	if t == nil { // the zero Member has no table
-		return nil, goneError("", id, errNotActive)
+		return nil, gate.GoneError("", id, errNotActive)
 	}
 	a := t.current(id)
 	if a != nil && a.state() != stateStarting && epoch <= a.Epoch {
@@ -34,7 +35,7 @@ func (t *activationTable) activationFor(ctx context.Context, id placement.Identi
 	if a != nil && epoch <= a.Epoch {
 		p.Epoch = a.Epoch // Kind.Activate is running
 	} else if p.Epoch, proof, err = t.lookUpOwnEpoch(ctx, id); err != nil {
-		return nil, goneError(t.host.name, id, err)
+		return nil, gate.GoneError(t.host.name, id, err)
 	}
 	if epoch != 0 && p.Epoch != epoch {
 		return nil, t.wrongEpoch(id, p.Epoch, epoch)
@@ -44,7 +45,7 @@ func (t *activationTable) activationFor(ctx context.Context, id placement.Identi
 		return nil, err
 	}
 	if err != nil {
-		return nil, goneError(t.host.name, id, err)
+		return nil, gate.GoneError(t.host.name, id, err)
 	}
 	return a.awaitEpoch(ctx, epoch)
 }
@@ -97,7 +98,7 @@ func (t *activationTable) active(ctx context.Context, id placement.Identity, epo
 	}
 	a.kind.recent.touch(a)
 	if err := a.stopCause(); err != nil {
-		return nil, goneError(t.host.name, id, err)
+		return nil, gate.GoneError(t.host.name, id, err)
 	}
 	return a, nil
 }

@@ -31,9 +31,6 @@ func (u *recentUses) add(now time.Duration) {
 
 // isBusy reports whether the identity will probably be requested soon after its activation has stopped.
 func (a *Activation) isBusy(now time.Duration) bool {
-	a.mu.Lock()
-	hasSubscriber := a.gate.subscribers.first != nil
-	a.mu.Unlock()
 	last, previous := time.Duration(a.uses.last.Load()), time.Duration(a.uses.previous.Load())
 	if previous == 0 {
 		// The start counts as a use, because the previous step of a rollout may just have moved the
@@ -41,7 +38,7 @@ func (a *Activation) isBusy(now time.Duration) bool {
 		previous = a.activeSince
 	}
 	usedTwice := last != 0 && last-previous >= busyGap && now-previous < busyWindow
-	return hasSubscriber || usedTwice
+	return a.gate.HasSubscribers() || usedTwice
 }
 
 // beginHandOver returns the activations that a hand-over stops, in order, or nil if no activation is busy. It
@@ -65,7 +62,7 @@ func (t *activationTable) beginHandOver() (list []*Activation, samples int, isBu
 		if !a.Kept() && a.isBusy(now) { // the leader places always-on identities by itself
 			isBusy[a] = true
 		}
-		if a.kind.Deactivate != nil && sampled[a.kind] < a.kind.MaxActivating && !a.hasRequests() {
+		if a.kind.Deactivate != nil && sampled[a.kind] < a.kind.MaxActivating && !a.gate.HasRequests() {
 			sampled[a.kind]++
 			first = append(first, a)
 		} else if isBusy[a] {
@@ -83,7 +80,7 @@ func (t *activationTable) beginHandOver() (list []*Activation, samples int, isBu
 // awaitsHandlers is set, it ignores an activation that still has a handler running.
 func (t *activationTable) isSaving(list []*Activation, awaitsHandlers bool) bool {
 	return slices.ContainsFunc(list, func(a *Activation) bool {
-		return t.isCurrent(a) && (awaitsHandlers || !a.hasRequests())
+		return t.isCurrent(a) && (awaitsHandlers || !a.gate.HasRequests())
 	})
 }
 

@@ -58,7 +58,7 @@ func (t *activationTable) activeByKind() map[string][]healthcheck.Activation {
 // lastUse returns when the activation was last in use. It returns the zero time if the kind has neither an
 // IdleTimeout nor a MaxResident, because the table then records no uses.
 func (a *Activation) lastUse() time.Time {
-	if a.Kept() || a.hasRequests() {
+	if a.Kept() || a.gate.HasRequests() {
 		return time.Now()
 	}
 	entry := a.recency.Load()
@@ -85,9 +85,9 @@ func (c *checkedActivation) HasStopped() bool { return c.a.state() == stateStopp
 func (c *checkedActivation) Release() {
 	t := c.a.kind.table
 	t.host.post(func() {
-		t.endJobWait(c.a) // a sick member does not wait for jobs
+		t.stops.endJobWait(c.a) // a sick member does not wait for jobs
 		if c.a.state() == stateActive {
-			t.scheduleStop(c.a, ErrStopRequested) // to the application, this is a move
+			t.stops.scheduleStop(c.a, ErrStopRequested) // to the application, this is a move
 		}
 	})
 }

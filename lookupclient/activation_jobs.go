@@ -78,7 +78,6 @@ func (h stateHost) newQueue(row runner.Row) *runner.Queue {
 	if !a.hasMember() {
 		return nil
 	}
-	a.hasRunBesideTurns.Store(true)
 	queue := a.host().jobs.runner.NewQueue(a.Identity, a.Epoch, hostedKey{row, a})
 	privateActivation{a}.DrainJobsWith(queue.Drain, a.kind.jobStopTime())
 	// Activation.Context would turn off the default IdleTimeout, but a key whose jobs only wait may become idle.

@@ -2,7 +2,8 @@ package lookupclient
 
 import (
 	"context"
-	"errors"
+
+	"github.com/berth/berth/lookupclient/internal/gate"
 )
 
 // This file runs the attempts of jobs and messages inside their activation, in a Go service and behind the agent.
@@ -13,18 +14,6 @@ import (
 //     share of the member's capacity. The alarm wakes the sender again, and leaves room when it does.
 //   - An alarm for its receiver's reply. The leader keeps a reserve of alarms for work that is already stored.
 
-// requestPurpose distinguishes the requests that the runner of jobs makes from those of the application.
-type requestPurpose uint8
-
-const (
-	purposeApplication requestPurpose = iota
-	purposeJob                        // a subscriber that runs a job, or a turn in which the runner writes
-	purposeDelivery                   // a subscriber that delivers messages; it counts as use only once it has succeeded
-)
-
-// errIdleSender is why a delivery does not start. Deliveries that overlap could otherwise keep their sender active.
-var errIdleSender = errors.New("the sender is idle, and stops after its running deliveries")
-
 // HoldForAttempt implements [jobs.Key.Hold]. It runs an attempt as a subscriber. A subscriber takes no turn, has no
 // HandlerTimeout, and keeps the activation from being idle only while it runs.
 func (p privateActivation) HoldForAttempt(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error {
@@ -32,34 +21,25 @@ func (p privateActivation) HoldForAttempt(ctx context.Context, isDelivery bool, 
 	if err := a.awaitConfirmation(ctx); err != nil {
 		return err
 	}
-	r := newRequest(context.WithValue(ctx, jobKey{a}, true), a, modeSubscriber)
-	r.purpose = purposeJob
+	spec := gate.Spec{Class: gate.Job}
 	if isDelivery {
-		r.purpose = purposeDelivery
+		spec.Class = gate.Delivery
 	}
-	return a.serve(r, func(ctx context.Context, _ *Activation) error {
+	return a.serve(a.newRequest(ctx, spec), func(r *gate.Request, _ *Activation) error {
 		if !isDelivery {
 			defer p.BeginStoredWork()()
 		}
-		err := work(ctx)
+		err := work(r)
 		if isDelivery && err == nil {
-			a.recordUse()
+			r.RecordUse()
 		}
 		return err
 	})
 }
 
-// recordUse restarts the idle time of an activation, even if that time has already passed.
-func (a *Activation) recordUse() {
-	a.kind.recent.touch(a)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.gate.unused = false
-}
-
 // BeginStoredWork records that the activation is applying a message or running a job, until end is called.
 // Meanwhile, its alarm may use the leader's reserve.
 func (p privateActivation) BeginStoredWork() (end func()) {
-	p.a.storedWork.Add(1)
-	return func() { p.a.storedWork.Add(-1) }
+	p.a.alarm.storedWork.Add(1)
+	return func() { p.a.alarm.storedWork.Add(-1) }
 }

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/lookupclient/internal/workpool"
 )
 
@@ -11,12 +12,14 @@ import (
 type hostedKind struct {
 	Kind
 	table  *activationTable
-	pool   workpool.Pool  // runs the calls of Activate
-	starts activationList // calls of Activate that the leader has yet to learn of
-	recent recencyList    // activations that may become idle or be evicted
-	unused unusedQueue    // placements without an activation
-	stops  stopQueue      // limits the calls of Deactivate
-	saves  *saveTimes     // nil without MemberConfig.HandOver or Deactivate
+	pool   workpool.Pool   // runs the calls of Activate
+	starts activationList  // calls of Activate that the leader has yet to learn of
+	recent recencyList     // activations that may become idle or be evicted
+	unused unusedQueue     // placements without an activation
+	slots  deactivateSlots // limits the calls of Deactivate
+	saves  *saveTimes      // nil without MemberConfig.HandOver or Deactivate
+
+	gateConfig gate.Config
 
 	stoppedOnLoad       recentStops // only the member's loop uses it
 	warnedOfAlarmOnLoad atomic.Bool // that warning is logged once for each kind
@@ -30,8 +33,9 @@ func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
 		Kind:  k,
 		table: t,
 		pool:  workpool.Pool{Kind: name, Limit: k.MaxActivating, Workers: t.host.tasks},
-		stops: stopQueue{reserved: map[*Activation]time.Time{}},
+		slots: deactivateSlots{reserved: map[*Activation]time.Time{}},
 
-		stateKind: newStateKind(k, t.host),
+		gateConfig: newGateConfig(k, t.host),
+		stateKind:  newStateKind(k, t.host),
 	}
 }

@@ -2,7 +2,6 @@ package lookupclient
 
 import (
 	"container/list"
-	"maps"
 	"sync"
 	"time"
 
@@ -13,8 +12,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file decides when a graceful stop begins: after Kind.IdleTimeout, above Kind.MaxResident, and
-// when Kind.Deactivate has a slot.
+// This file finds the activations and placements that are past Kind.IdleTimeout, or above Kind.MaxResident.
 
 // firstRequestWait is how long a new activation is safe from eviction if it has had no request.
 // Otherwise a member at its maximum could evict it before the requester arrives, again and again.
@@ -141,7 +139,7 @@ func (r *recencyList) takeExcess(k *Kind, limit int, connected bool) (excess []*
 		default:
 			return excess
 		}
-		if closed, inUse := x.activation.closeGateIfIdle(cause); closed {
+		if closed, inUse := x.activation.gate.CloseIfIdle(cause, x.activation.isSparedWhenIdle); closed {
 			r.entries.Remove(e)
 			excess = append(excess, x.activation)
 		} else if inUse {
@@ -149,20 +147,6 @@ func (r *recencyList) takeExcess(k *Kind, limit int, connected bool) (excess []*
 		}
 	}
 	return excess
-}
-
-// passivate gives a kind's free slots to its scheduled stops, and then to activations that are idle
-// or above its maximum.
-func (t *activationTable) passivate(k *hostedKind) {
-	k.stops.expireReservations()
-	t.beginScheduledStops(k)
-	if !k.passivates() {
-		return
-	}
-	connected := t.host.isConnected()
-	for _, a := range k.recent.takeExcess(&k.Kind, k.freeSlots(), connected) {
-		t.stopActivation(a, a.stopCause())
-	}
 }
 
 // unusedQueue holds the placements of one kind that have no activation, for Kind.IdleTimeout. A kind
@@ -215,81 +199,3 @@ func (t *activationTable) releaseUnused(k *hostedKind) {
 		}
 	}
 }
-
-// slotHold is how long a slot is reserved for an activation that waits for its handlers or for
-// Kind.Run. Slow ones then no longer delay the stops of others.
-const slotHold = 100 * time.Millisecond
-
-// stopQueue holds the stops of one kind that has a Deactivate. An activation serves until there is a
-// slot for it, so that its callers wait for one save, and not for all that are ahead of it. The
-// member's loop owns the queue.
-type stopQueue struct {
-	scheduled []scheduledStop           // still serving, oldest first
-	reserved  map[*Activation]time.Time // stopping, with the time at which the reservation expires
-	ready     []*Activation             // stopped, and waiting for a call of Deactivate to return
-	running   int                       // calls of Deactivate
-}
-
-type scheduledStop struct {
-	activation *Activation
-	cause      error
-}
-
-// freeSlots returns how many stops may begin now.
-func (k *hostedKind) freeSlots() int {
-	if k.Deactivate == nil {
-		return stopsPerStep
-	}
-	return k.MaxActivating - k.stops.running - len(k.stops.ready) - len(k.stops.reserved)
-}
-
-// scheduleStop stops an activation gracefully, once it has a slot.
-func (t *activationTable) scheduleStop(a *Activation, cause error) {
-	switch k := a.kind; {
-	case a.state() != stateActive || k.Deactivate == nil:
-		t.stopActivation(a, cause)
-	case !a.stopRequested:
-		a.stopRequested = true
-		k.stops.scheduled = append(k.stops.scheduled, scheduledStop{a, cause})
-		t.beginScheduledStops(k)
-	}
-}
-
-// beginScheduledStops begins as many scheduled stops as there are free slots.
-func (t *activationTable) beginScheduledStops(k *hostedKind) {
-	for q := &k.stops; len(q.scheduled) > 0 && k.freeSlots() > 0; {
-		next := q.scheduled[0]
-		q.scheduled[0], q.scheduled = scheduledStop{}, q.scheduled[1:]
-		if next.activation.state() == stateActive {
-			t.stopActivation(next.activation, next.cause)
-		}
-	}
-}
-
-// startDeactivations calls Kind.Deactivate for queued activations. The limit keeps a member that
-// leaves from sending all its state to a database at the same moment, and timing out.
-func (t *activationTable) startDeactivations(k *hostedKind) {
-	for q := &k.stops; len(q.ready) > 0 && q.running < k.MaxActivating; {
-		a := q.ready[0]
-		q.ready[0], q.ready = nil, q.ready[1:]
-		t.beginDeactivate(a)
-	}
-}
-
-// reserveSlot reserves a slot for an activation that begins to stop, if there is one.
-func (k *hostedKind) reserveSlot(a *Activation) {
-	if k.Deactivate != nil && k.freeSlots() > 0 {
-		k.stops.reserved[a] = time.Now().Add(slotHold)
-	}
-}
-
-func (q *stopQueue) expireReservations() {
-	if len(q.reserved) > 0 {
-		now := time.Now()
-		maps.DeleteFunc(q.reserved, func(_ *Activation, expiry time.Time) bool { return !now.Before(expiry) })
-	}
-}
-
-// stopsPerStep is how many activations the table stops before the member's loop handles other events again. A
-// member with millions of activations would otherwise stop renewing its lease.
-const stopsPerStep = 1000

@@ -161,14 +161,14 @@ type requestTimer struct {
 }
 
 // timeRequest starts the timer for a request that has just arrived.
-func (k *kindMetrics) timeRequest(mode requestMode) requestTimer {
+func (k *kindMetrics) timeRequest(isSubscriber bool) requestTimer {
 	if k == nil {
 		return requestTimer{}
 	}
-	return requestTimer{metrics: k, subscriber: mode == modeSubscriber, since: time.Now()}
+	return requestTimer{metrics: k, subscriber: isSubscriber, since: time.Now()}
 }
 
-// admitted records the end of the wait, with the error of Activation.admit.
+// admitted records the end of the wait, with the error of gate.Request.Admit.
 func (t *requestTimer) admitted(ctx context.Context, err error) {
 	k := t.metrics
 	if k == nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/private"
+	"github.com/berth/berth/lookupclient/internal/gate"
 )
 
 // privateActivation is what the routers and package sqlstate need of an [Activation], beyond its exported
@@ -21,33 +22,25 @@ func (privateActivation) For(a *Activation) privateActivation { return privateAc
 func (p privateActivation) Lifetime() context.Context { return p.a.scope.Context() }
 
 // StopBegun returns the same channel as [Activation.Stopping], but leaves the default of [Kind.IdleTimeout] on.
-func (p privateActivation) StopBegun() <-chan struct{} { return p.a.stopping() }
+func (p privateActivation) StopBegun() <-chan struct{} { return p.a.gate.Closing() }
 
 // LeaseLeft is [Activation.LeaseLeft].
 func (p privateActivation) LeaseLeft() time.Duration { return p.a.LeaseLeft() }
 
 // AddSockets changes the number of the activation's upgraded connections, such as WebSockets. A stop closes
 // them, so the default of [Kind.IdleTimeout] does not stop an activation that has any.
-func (p privateActivation) AddSockets(delta int32) {
-	p.a.mu.Lock()
-	defer p.a.mu.Unlock()
-	p.a.gate.sockets += delta
-}
+func (p privateActivation) AddSockets(delta int32) { p.a.sockets.Add(delta) }
 
 // HasQueue reports whether a request is waiting for its turn. The kind must be serial, and the caller must be
 // the running handler, which the gate counts too.
-func (p privateActivation) HasQueue() bool {
-	p.a.mu.Lock()
-	defer p.a.mu.Unlock()
-	return p.a.gate.count > 1
-}
+func (p privateActivation) HasQueue() bool { return p.a.gate.HasQueue() }
 
 // Hold counts as a subscriber of the activation until release is called, so that the activation is neither idle
 // nor evicted. Hold fails if the activation is stopping.
 func (p privateActivation) Hold() (release func(), err error) {
-	r := newRequest(context.Background(), p.a, modeSubscriber)
-	if err := p.a.admit(r); err != nil {
+	r := p.a.newRequest(context.Background(), gate.Spec{Class: gate.Subscriber})
+	if err := r.Admit(); err != nil {
 		return nil, err
 	}
-	return func() { p.a.finish(r) }, nil
+	return r.Finish, nil
 }

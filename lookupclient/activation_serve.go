@@ -8,23 +8,22 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/safetext"
-	routing "github.com/berth/berth/lookupclient/internal/route"
-	"github.com/berth/berth/placement"
+	"github.com/berth/berth/lookupclient/internal/gate"
 )
 
 // This file runs a handler inside an activation, on the caller's goroutine, and turns the handler's panic
-// into a crash of the activation. activation_requests.go decides whether and when the handler may start.
+// into a crash of the activation. Package gate decides whether and when the handler may start.
 
 // ErrBusy indicates that [Member.Do] did not start the handler, because the activation of a
 // [Kind.Serial] kind was busy with other requests, or a stopping one waits for the caller itself.
-var ErrBusy = errors.New("the activation is busy")
+var ErrBusy = gate.ErrBusy
 
 // ErrDeadlock is the [ErrBusy] of a call that would wait for its own caller, because handlers of
 // serial kinds call each other in a cycle. One call of the cycle gets it, after about 250ms, and the
 // others continue once its caller has returned. A call is attributed to the handler whose context it
 // uses, except through [context.WithoutCancel]. If the cluster has no leader, the calls wait for
 // [Kind.QueueTimeout] instead.
-var ErrDeadlock = fmt.Errorf("%w: identities call each other in a cycle", ErrBusy)
+var ErrDeadlock = gate.ErrDeadlock
 
 // PanicError is a panic that the member recovered from a handler or from a callback of a [Kind].
 type PanicError struct {
@@ -50,13 +49,14 @@ func (a *Activation) Do(ctx context.Context, handler func(ctx context.Context, a
 	if err := a.awaitConfirmation(ctx); err != nil {
 		return err
 	}
-	if ctx.Value(subscriberKey{a}) != nil && ctx.Err() == nil {
+	if a.gate.IsInSubscriber(ctx) && ctx.Err() == nil {
 		var release func()
 		ctx, release = a.outlastStop(ctx)
 		defer release()
 	}
 	a.warnIfDroppedByDefault()
-	return a.serve(newRequest(ctx, a, modeInternal), handler)
+	run := func(r *gate.Request, a *Activation) error { return handler(r, a) }
+	return a.serve(a.newRequest(ctx, gate.Spec{Class: gate.Internal}), run)
 }
 
 // outlastStop returns the context for a handler that a subscriber starts. A graceful stop cancels the
@@ -91,43 +91,40 @@ func (a *Activation) awaitConfirmation(ctx context.Context) error {
 	case <-a.confirmation():
 	case <-a.scope.Context().Done():
 	case <-ctx.Done():
-		return goneError(a.host().name, a.Identity, context.Cause(ctx))
+		return gate.GoneError(a.host().name, a.Identity, context.Cause(ctx))
 	}
 	return nil
 }
 
-// serveCall runs the handler of a call of [Member.Do].
-func (a *Activation) serveCall(ctx context.Context, handler func(ctx context.Context, a *Activation) error) error {
-	if host := a.host(); host.config.HandOver != 0 {
+// requestHandler is the code of a request. r is also its context.
+type requestHandler = func(r *gate.Request, a *Activation) error
+
+// serveCaller runs the handler of a request from outside the activation.
+func (a *Activation) serveCaller(ctx context.Context, spec gate.Spec, handler requestHandler) error {
+	if host := a.host(); host.config.HandOver != 0 && spec.Class == gate.Call {
 		a.uses.add(host.now())
 	}
-	return a.serve(newRequest(ctx, a, modeCall), handler)
-}
-
-// serveSubscriber runs the handler of a call of [Member.Subscribe].
-func (a *Activation) serveSubscriber(ctx context.Context, handler func(ctx context.Context, a *Activation) error) error {
-	return a.serve(newRequest(ctx, a, modeSubscriber), handler)
+	return a.serve(a.newRequest(ctx, spec), handler)
 }
 
 // serve waits until the activation admits the request r, and then calls handler with r as its context. It
 // returns the reason for a rejection, the handler's error, or a [*PanicError].
-func (a *Activation) serve(r *request, handler func(ctx context.Context, a *Activation) error) (err error) {
-	ctx, mode := r.Parent, r.mode
+func (a *Activation) serve(r *gate.Request, handler requestHandler) (err error) {
+	ctx, isSubscriber := r.Parent, !r.Class().TakesTurns()
 	defer r.Close()
-	timer := a.kind.metrics.timeRequest(mode)
-	err = a.admit(r)
+	timer := a.kind.metrics.timeRequest(isSubscriber)
+	err = r.Admit()
 	timer.admitted(ctx, err)
 	if err != nil {
 		return err
 	}
-	defer a.finish(r)
+	defer r.Finish()
 	// A stop cancels a subscriber, so a subscriber's duration says nothing about how long a stop would wait.
-	if saves := a.kind.saves; saves != nil && mode != modeSubscriber {
+	if saves := a.kind.saves; saves != nil && !isSubscriber {
 		defer saves.recordHandler(time.Now())
 	}
-	transfer, _ := ctx.(routing.Transfer)
-	r.timeout = startTransferTimer(r, transfer)
-	defer r.timeout.stop()
+	r.StartTimeout()
+	defer r.StopTimeout()
 	defer func() {
 		x := recover()
 		if x != nil {
@@ -160,11 +157,11 @@ func (a *Activation) stopAsCrash(err error) {
 	a.failure.CompareAndSwap(nil, &text)
 	a.requestStop(err)
 	a.closeGate(err) // requestStop does nothing once the lease has expired
-	a.abortJobs(err)
-	if !isPanic(*a.closed.Load()) {
+	a.gate.AbortJobs(err)
+	if !isPanic(a.gate.Cause()) {
 		// A stop may have begun earlier for another cause. Kind.Deactivate must still learn of the crash, or
 		// it would save a change that is half made.
-		a.closed.Store(&err)
+		a.gate.ReplaceCause(err)
 	}
 }
 
@@ -187,9 +184,4 @@ func (e handlerError) As(target any) bool { return errors.As(e.err, target) }
 
 func (e handlerError) Is(target error) bool {
 	return target != ErrGone && target != ErrBusy && errors.Is(e.err, target)
-}
-
-// goneError returns the error of a request that a member cannot serve.
-func goneError(member placement.MemberID, id placement.Identity, cause error) error {
-	return fmt.Errorf("%w: %v on %s: %w", ErrGone, id, member, cause)
 }

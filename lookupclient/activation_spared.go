@@ -8,19 +8,10 @@ import "errors"
 // does not.
 
 // isSparedWhenIdle reports whether an idle activation must keep running, because its IdleTimeout is only the
-// default, and it has something in memory. The caller holds a.mu. No handler is running, so it is safe to
-// read a.Value.
+// default, and it has something in memory. No handler may be running, because it reads a.Value.
 func (a *Activation) isSparedWhenIdle() bool {
-	livesInMemory := a.Value != nil || a.gate.livesInMemory || a.gate.sockets > 0
+	livesInMemory := a.Value != nil || a.livesInMemory.Load() || a.sockets.Load() > 0
 	return a.kind.hasDefaultIdleTimeout && livesInMemory
-}
-
-// markLivesInMemory records that the activation may keep something only in memory. From then on, the default
-// IdleTimeout never stops it.
-func (a *Activation) markLivesInMemory() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.gate.livesInMemory = true
 }
 
 // warnIfDroppedByDefault logs a warning if the default IdleTimeout has stopped the activation. Activation.Do

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/private"
+	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/lookupclient/internal/reports"
 	"github.com/berth/berth/lookupclient/internal/ticks"
 	"github.com/berth/berth/placement"
@@ -34,9 +35,8 @@ import (
 // handler or Kind.Deactivate that outlasts its timeout and the lease, but never on Kind.Run; see
 // checkStopWaits. In each case, onStopped releases the identity.
 //
-// A graceful stop comes from the cluster or Member.Leave (both through scheduleStop), from a limit
-// of the kind (passivate), or from the application (requestStop). activation_jobs_stop.go lets the
-// running jobs finish first.
+// A graceful stop comes from the application (requestStop), or from the stopScheduler, which decides
+// when the stops of the cluster, of Member.Leave and of the kind's limits begin.
 //
 // In any state, the end of the incarnation makes the activation an orphan. An orphan takes the
 // remaining steps of a stop, but may not act, and releases nothing.
@@ -103,15 +103,15 @@ func (t *activationTable) onConfirmed(a *Activation) {
 	a.endSpan(nil)
 	a.setState(stateActive)
 	a.activeSince = t.host.now()
-	if t.stoppingAll {
+	if t.stops.isStoppingAll {
 		a.closeGate(ErrLeaving)
 	}
 	a.kind.recent.add(a)
 	a.kind.metrics.confirmed(a)
-	recovery := t.reserveAlarmRecovery(a) // before the confirmation admits any other request
+	recovery := a.alarm.reserveRecovery() // before the confirmation admits any other request
 	a.confirm()
 	if recovery != nil {
-		go a.recoverAlarm(recovery) // not one of the member's tasks: Close may abandon a handler
+		go recovery.run() // not one of the member's tasks: Close may abandon a handler
 	}
 	t.held++
 	cause := a.stopCause()
@@ -129,7 +129,7 @@ func (t *activationTable) onConfirmed(a *Activation) {
 		return
 	}
 	t.notifyWaiters(a.Identity, activationResult{activation: a})
-	t.passivate(a.kind)
+	t.stops.passivate(a.kind)
 }
 
 // stopWait is the wait of a stopping activation for its handlers, or for Kind.Deactivate.
@@ -143,7 +143,7 @@ type stopWait struct {
 	hasCut   bool                    // see cutForSave
 }
 
-// stopActivation begins to stop an activation, without waiting for a slot as scheduleStop does.
+// stopActivation begins to stop an activation, without waiting for a slot as the stopScheduler does.
 func (t *activationTable) stopActivation(a *Activation, cause error) {
 	a.stopRequested = true
 	a.closeGate(cause)
@@ -160,7 +160,7 @@ func (t *activationTable) beginStop(a *Activation) {
 	a.setState(stateStopping)
 	a.kind.recent.remove(a)
 	a.kind.reserveSlot(a)
-	if a.hasRequests() {
+	if a.gate.HasRequests() {
 		t.stopWaits[a] = &stopWait{deadline: time.Now().Add(a.kind.StopTimeout)}
 	}
 	t.advanceStop(a)
@@ -169,11 +169,11 @@ func (t *activationTable) beginStop(a *Activation) {
 // advanceStop cancels the activation's context once its handlers have returned, and leaves
 // stateStopping once Kind.Run has returned too.
 func (t *activationTable) advanceStop(a *Activation) {
-	if a.state() != stateStopping || a.hasRequests() {
+	if a.state() != stateStopping || a.gate.HasRequests() {
 		return
 	}
 	delete(t.stopWaits, a)
-	a.scope.Cancel(*a.closed.Load())
+	a.scope.Cancel(a.gate.Cause())
 	switch {
 	case a.running: // onRunReturned continues
 	case a.kind.Deactivate != nil:
@@ -196,9 +196,9 @@ func (t *activationTable) onRunReturned(a *Activation) {
 // queueDeactivate makes an activation whose handlers and Kind.Run have returned wait for a slot.
 func (t *activationTable) queueDeactivate(a *Activation) {
 	a.setState(stateAwaitingSlot)
-	delete(a.kind.stops.reserved, a)
-	a.kind.stops.ready = append(a.kind.stops.ready, a)
-	t.startDeactivations(a.kind)
+	delete(a.kind.slots.reserved, a)
+	a.kind.slots.ready = append(a.kind.slots.ready, a)
+	t.stops.startDeactivations(a.kind)
 }
 
 // beginDeactivate calls Kind.Deactivate, which may act only if the member still owns the identity.
@@ -206,10 +206,10 @@ func (t *activationTable) beginDeactivate(a *Activation) {
 	owner := t.isCurrent(a) && !a.superseded
 	a.owner.Store(owner) // a handler's timeout may have cleared it
 	a.setState(stateDeactivating)
-	a.kind.stops.running++
+	a.kind.slots.running++
 	ctx, cancel := context.WithCancelCause(a.scope.Lease.Context())
 	if !owner {
-		cancel(*a.closed.Load())
+		cancel(a.gate.Cause())
 	}
 	t.stopWaits[a] = &stopWait{deadline: time.Now().Add(a.kind.DeactivateTimeout), cancel: cancel}
 	go func() { // not one of the member's tasks, because Close does not wait for it for ever
@@ -224,10 +224,10 @@ func (t *activationTable) onDeactivated(a *Activation) {
 		return // it was abandoned earlier
 	}
 	t.stopWaits[a].cancel(nil)
-	a.kind.stops.running--
+	a.kind.slots.running--
 	t.onStopped(a)
-	t.startDeactivations(a.kind)
-	t.passivate(a.kind)
+	t.stops.startDeactivations(a.kind)
+	t.stops.passivate(a.kind)
 }
 
 // usefulRun is how long an activation must run for that alone to count as useful work.
@@ -262,7 +262,7 @@ func (t *activationTable) revoke(a *Activation, cause error) {
 	a.owner.Store(false)
 	a.scope.Cancel(cause)
 	a.closeGate(cause)
-	a.cancelRequests(cause)
+	a.gate.CancelRequests(cause)
 	a.cancelQueued()
 	if w := t.stopWaits[a]; w != nil && w.cancel != nil {
 		w.cancel(cause)
@@ -305,8 +305,8 @@ func (t *activationTable) cutForSave(a *Activation, w *stopWait) {
 		return
 	}
 	w.hasCut = true
-	if a.cutTransfers() {
-		w.leaseEnd = max(w.leaseEnd, t.host.now()+returnTimeMin) // a longer wait is safe
+	if a.gate.CutTransfers() {
+		w.leaseEnd = max(w.leaseEnd, t.host.now()+gate.ReturnTimeMin) // a longer wait is safe
 	}
 }
 
@@ -330,31 +330,10 @@ func (t *activationTable) checkStopWaits() {
 		if a.state() == stateDeactivating {
 			t.recordAbandoned(a, "Kind.Deactivate", a.kind.DeactivateTimeout)
 			t.onDeactivated(a)
-		} else if a.abandonRequests() {
+		} else if a.gate.Abandon() {
 			t.recordAbandoned(a, "a handler", a.kind.StopTimeout)
 			t.onStopped(a)
 		}
-	}
-}
-
-// stopExtensionsMax is how often one handler can extend a stop. Without a limit, handlers that call
-// Batch in a loop would never time out.
-const stopExtensionsMax = 4
-
-// extendStop restarts Kind.StopTimeout for a handler that returns from Batch during a stop. Up to
-// Kind.MaxQueued such handlers run one by one, and their changes are already stored.
-func (a *Activation) extendStop(r *request) {
-	if a.closed.Load() == nil {
-		return
-	}
-	a.mu.Lock()
-	extends := r.hasYielded && r.stopExtensions < stopExtensionsMax
-	if extends {
-		r.stopExtensions++
-	}
-	a.mu.Unlock()
-	if extends {
-		a.host().post(func() { a.kind.table.restartStopWait(a) })
 	}
 }
 
@@ -384,7 +363,7 @@ func (t *activationTable) endIncarnation(cause error) {
 		clear(t.waiters) // they also wait for that context, and then return ErrClosed
 	}
 	t.incarnation = nil
-	t.drain.queue, t.unverified = nil, nil
+	t.stops.drain.queue, t.unverified = nil, nil
 	ended := t.activations
 	t.mu.Lock()
 	t.activations = map[placement.Identity]*Activation{}

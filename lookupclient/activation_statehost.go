@@ -8,11 +8,12 @@ import (
 
 	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
+	"github.com/berth/berth/lookupclient/internal/gate"
 )
 
 // This file is the activation's side of a State. A State decides what is stored, and the activation decides
 // when code may run. So a State knows nothing of requests, their queue or their timers. It uses only withState,
-// the field Activation.cell, and the methods of stateHost and heldTurn. state_kind.go has the other direction.
+// the field Activation.cell, the methods of stateHost, and the gate.Turn that those return. state_kind.go has the other direction.
 
 // withState returns k as a serial kind whose activations load their value from a State, before the
 // application's own Activate runs.
@@ -40,9 +41,9 @@ func (a *Activation) loadState(ctx context.Context, state anyState) error {
 		return err
 	}
 	a.cell = loaded.cell
-	a.mayHaveDeadline = !loaded.isZero
+	a.alarm.mayHaveDeadline = !loaded.isZero
 	if loaded.livesInMemory {
-		a.markLivesInMemory()
+		a.livesInMemory.Store(true)
 	}
 	return nil
 }
@@ -91,10 +92,10 @@ func (h stateHost) writeLifetime(ctx context.Context) context.Context {
 func (h stateHost) setAlarm(ctx context.Context, at time.Time) error {
 	a := h.a
 	if !at.IsZero() {
-		_, err := a.setAlarm(h.writeLifetime(ctx), at)
+		_, err := a.alarm.wakeBy(h.writeLifetime(ctx), at)
 		return err
 	}
-	if soonMs := jobrow.AlarmTime(0).UnixMilli(); a.hasMember() && !a.alarmBound.Covers(soonMs) {
+	if soonMs := jobrow.AlarmTime(0).UnixMilli(); a.hasMember() && !a.alarm.bound.Covers(soonMs) {
 		a.kind.table.alarms.request(a, soonMs, 0)
 	}
 	return nil
@@ -102,36 +103,22 @@ func (h stateHost) setAlarm(ctx context.Context, at time.Time) error {
 
 // turnOf reports whether a call with ctx can be inside a turn. If ctx comes from the handler that has the turn,
 // turnOf also returns that turn. Otherwise the turn is nil, as in Kind.Deactivate.
-func (h stateHost) turnOf(ctx context.Context) (turn *heldTurn, inTurn bool) {
-	r, inTurn := h.a.turnOf(ctx)
-	return (*heldTurn)(r), inTurn
+func (h stateHost) turnOf(ctx context.Context) (turn *gate.Turn, inTurn bool) {
+	turn, inTurn = h.a.gate.TurnOf(ctx)
+	return turn, inTurn || (turn == nil && h.a.state() == stateDeactivating)
 }
 
 // takeTurn waits for a turn, and calls work in it. Jobs use it for their writes. The turn does not count as a
 // use of the activation.
-func (h stateHost) takeTurn(ctx context.Context, work func(ctx context.Context, turn *heldTurn) error) error {
-	r := newRequest(ctx, h.a, modeInternal)
-	r.purpose = purposeJob
-	return h.a.serve(r, func(ctx context.Context, _ *Activation) error { return work(ctx, (*heldTurn)(r)) })
+func (h stateHost) takeTurn(ctx context.Context, work func(ctx context.Context, turn *gate.Turn) error) error {
+	r := h.a.newRequest(ctx, gate.Spec{Class: gate.JobWrite})
+	return h.a.serve(r, func(r *gate.Request, _ *Activation) error { return work(r, r.Turn()) })
 }
-
-// jobKey is the context key that marks the attempts of an activation's jobs.
-type jobKey struct{ activation *Activation }
 
 // isBesideTurns reports whether ctx belongs to code that runs concurrently with the turns: a job, or a handler
 // inside the loop of [State.Watch]. A write from there would make the write of the turn's holder fail.
 func (h stateHost) isBesideTurns(ctx context.Context) bool {
-	a := h.a
-	if !a.hasRunBesideTurns.Load() { // the usual write then needs neither the context nor the mutex
-		return false
-	}
-	r, _ := ctx.Value(requestKey{a}).(*request)
-	if r == nil {
-		return ctx.Value(jobKey{a}) != nil
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return r.isParked
+	return h.a.gate.IsBesideTurns(ctx)
 }
 
 // follow runs the loop of [State.Watch]. It calls step, waits until the channel that step has returned is closed,
@@ -142,20 +129,17 @@ func (h stateHost) isBesideTurns(ctx context.Context) bool {
 // change the value. It cannot do that inside a change, which isInChange indicates.
 func (h stateHost) follow(ctx context.Context, isInChange bool, step func() <-chan struct{}) error {
 	a := h.a
-	r, inTurn := a.turnOf(ctx)
-	isSubscriber := r == nil && ctx.Value(subscriberKey{a}) != nil
+	turn, inTurn := a.gate.TurnOf(ctx)
+	isSubscriber := turn == nil && a.gate.IsInSubscriber(ctx)
 	if !isSubscriber {
-		if r == nil || !inTurn || isInChange {
+		if turn == nil || !inTurn || isInChange {
 			return fmt.Errorf("%w: watch %v: pass the context of a handler, outside any change", ErrInvalid, a.Identity)
 		}
-		a.hasRunBesideTurns.Store(true)
-		r.timeout.pause()
-		defer r.timeout.resume(true)
-		a.park(r)
-		defer a.unpark(r)
+		resume := turn.Park()
+		defer resume()
 	}
 
-	stopping := a.stopping()
+	stopping := a.gate.Closing()
 	for next := step(); next != nil; next = step() {
 		select {
 		case <-next:
@@ -164,61 +148,12 @@ func (h stateHost) follow(ctx context.Context, isInChange bool, step func() <-ch
 		case <-ctx.Done():
 		}
 		if cause := a.stopCause(); cause != nil {
-			return goneError(a.host().name, a.Identity, cause)
+			return gate.GoneError(a.host().name, a.Identity, cause)
 		}
 		return context.Cause(ctx)
 	}
 	return nil
 }
-
-// heldTurn is a request as [State.Batch] sees it: a handler that has the turn, or has given it up to share a
-// write. activation_turn.go has the rules of turns.
-type heldTurn request
-
-// share lets the waiting requests take their turns, so that their changes can join the write of t. The change of t
-// must already be queued. share then calls finish, which gets that change written, and reports whether the change
-// has an outcome. hasTurn is false if the handler has left the call to another goroutine, and has returned.
-//
-// share returns the result of finish, in the turn in which the handler continues. The handler's timeout does not
-// count the time until then.
-func (t *heldTurn) share(finish func(hasTurn bool) bool) bool {
-	r := (*request)(t)
-	a := r.activation
-	yields := !a.keepsTurn(r)
-	if r.isNested() {
-		// The caller of r holds the turn of another identity. A waiting request may call that identity, and
-		// would then wait for r, while r waits for that request.
-		yields = false
-		a.nestedBatch.Store(r)
-		defer a.nestedBatch.CompareAndSwap(r, nil)
-	}
-	r.timeout.pause()
-	defer r.timeout.resume(yields)
-
-	hasTurn := !yields || a.yieldTurn(r)
-	if !finish(hasTurn) {
-		return false
-	}
-	// A request that has kept its turn has run the earlier changes before its own. Their handlers continue first.
-	if !yields {
-		a.yieldToReady(r)
-	}
-	a.extendStop(r)
-	return true
-}
-
-// actFor calls the application's code for the change of owner, in the turn of t. The code gets a whole
-// Kind.HandlerTimeout of its own, and a search for deadlocks attributes its calls to owner.
-func (t *heldTurn) actFor(owner *heldTurn, code func()) {
-	timeout := startHandlerTimer((*request)(owner))
-	defer timeout.stop()
-	t.actsFor.Store((*request)(owner))
-	defer t.actsFor.Store(nil)
-	code()
-}
-
-// passOn gives the turns after t to the requests whose changes t has just run, in that order.
-func (t *heldTurn) passOn(next []*heldTurn) { t.activation.markReady(next) }
 
 // hasUnknownValue reports whether a write of a State with jobs has had an unknown outcome.
 func (a *Activation) hasUnknownValue() bool {

@@ -3,6 +3,7 @@ package lookupclient
 import (
 	"context"
 
+	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/placement"
 )
 
@@ -39,13 +40,8 @@ func (m *Member) Do(
 	epoch placement.Epoch,
 	handler func(ctx context.Context, a *Activation) error,
 ) (err error) {
-	a, err := m.table.activationFor(ctx, id, epoch)
-	if err != nil {
-		return err
-	}
-	m.busy.Observe(id)
-	m.loop.requestCounts.Observe(a.Identity) // id may refer to the memory of a request
-	return a.serveCall(ctx, handler)
+	run := func(r *gate.Request, a *Activation) error { return handler(r, a) }
+	return m.serve(ctx, id, epoch, gate.Spec{Class: gate.Call}, run)
 }
 
 // Subscribe is like [Member.Do], for a handler that serves a stream for as long as the activation
@@ -61,9 +57,25 @@ func (m *Member) Subscribe(
 	epoch placement.Epoch,
 	handler func(ctx context.Context, a *Activation) error,
 ) error {
+	run := func(r *gate.Request, a *Activation) error { return handler(r, a) }
+	return m.serve(ctx, id, epoch, gate.Spec{Class: gate.Subscriber}, run)
+}
+
+// serve implements Do and Subscribe.
+func (m *Member) serve(
+	ctx context.Context,
+	id placement.Identity,
+	epoch placement.Epoch,
+	spec gate.Spec,
+	handler func(*gate.Request, *Activation) error,
+) error {
 	a, err := m.table.activationFor(ctx, id, epoch)
 	if err != nil {
 		return err
 	}
-	return a.serveSubscriber(ctx, handler)
+	if spec.Class == gate.Call {
+		m.busy.Observe(id)
+		m.loop.requestCounts.Observe(a.Identity) // id may refer to the memory of a request
+	}
+	return a.serveCaller(ctx, spec, handler)
 }

@@ -15,7 +15,7 @@ import (
 
 // leaveStep advances a Leave after its linger, and reports whether the member has stopped.
 func (l *memberLoop) leaveStep() bool {
-	l.leave.stopMore = l.table.stopSome()
+	l.leave.stopMore = l.table.stops.stopSome()
 	if l.table.hasReleasedAll() {
 		l.leave.hasReleasedAll = true
 	}
@@ -157,7 +157,7 @@ func (l *memberLoop) lingerStep() {
 		return
 	}
 	l.requestCordon(now)
-	l.table.stopSome()
+	l.table.stops.stopSome()
 }
 
 // handOverStep replaces lingerStep once MemberConfig.Linger has passed. Always-on activations now wait

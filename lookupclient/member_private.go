@@ -8,6 +8,7 @@ import (
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/internal/private"
+	"github.com/berth/berth/lookupclient/internal/gate"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
@@ -20,6 +21,18 @@ type memberView = private.View[privateMember]
 
 // For returns the view of m.
 func (privateMember) For(m *Member) privateMember { return privateMember{m} }
+
+// Serve is [Member.Do] or [Member.Subscribe] for a router, which describes its request in spec. The handler's context
+// is the request, which the router may cancel.
+func (p privateMember) Serve(
+	ctx context.Context,
+	id placement.Identity,
+	epoch placement.Epoch,
+	spec gate.Spec,
+	handler func(*gate.Request, *Activation) error,
+) error {
+	return p.m.serve(ctx, id, epoch, spec, handler)
+}
 
 // IsSerial reports whether the member hosts the kind, and the kind's requests take turns.
 func (p privateMember) IsSerial(kind string) bool { return p.m.config.Kinds[kind].Serial }
@@ -55,7 +68,7 @@ func (p privateMember) Stopping(ctx context.Context, id placement.Identity, epoc
 	if err != nil {
 		return nil, err
 	}
-	return a.stopping(), nil
+	return a.gate.Closing(), nil
 }
 
 // Health returns the member as a [healthcheck.Monitor] uses it.

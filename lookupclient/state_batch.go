@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/lookupclient/internal/gate"
 )
 
 // Batch is like [State.Update], but shares one write with the other requests that call it. Use it for
@@ -66,12 +67,12 @@ func (s *State[T]) batch(ctx context.Context, a *Activation, change rowEdit[T]) 
 // runInBatch queues the change of the handler that has the turn, and returns its result in the turn in which that
 // handler continues. If no other request has run the change by the time the handler has the turn again, the handler
 // runs the batch itself.
-func (c *stateCell[T]) runInBatch(ctx context.Context, turn *heldTurn, change rowEdit[T]) (zero T, _ error) {
+func (c *stateCell[T]) runInBatch(ctx context.Context, turn *gate.Turn, change rowEdit[T]) (zero T, _ error) {
 	// The change must not run yet. An Update could come before its write, or an alarm after its WakeBy.
 	own := &batchedChange[T]{turn: turn, apply: change, queuedAt: time.Now(), done: make(chan struct{})}
 	c.pending.push(own)
 	defer c.pending.remove(own) // Write may panic in an earlier batch
-	isDone := turn.share(func(mayWrite bool) bool {
+	isDone := turn.Share(func(mayWrite bool) bool {
 		for mayWrite && !own.isDone() {
 			mayWrite = c.runBatch(ctx, turn)
 		}
@@ -92,7 +93,7 @@ func (c *stateCell[T]) runInBatch(ctx context.Context, turn *heldTurn, change ro
 
 // batchedChange is one call of Batch.
 type batchedChange[T any] struct {
-	turn     *heldTurn // of the caller
+	turn     *gate.Turn // of the caller
 	apply    rowEdit[T]
 	queuedAt time.Time
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
+	"github.com/berth/berth/lookupclient/internal/gate"
 )
 
 // This file applies the pending changes of State.Batch and writes their result, all in one turn.
@@ -19,7 +20,7 @@ const batchBytesMax = 32 << 20
 type batch[T any] struct {
 	cell       *stateCell[T]
 	activation *Activation
-	runner     *heldTurn // has the turn
+	runner     *gate.Turn // has the turn
 
 	// changes wait for the write. The first has succeeded, and all others have seen its result.
 	changes []*batchedChange[T]
@@ -32,13 +33,13 @@ type batch[T any] struct {
 
 // runBatch finishes some pending changes in the turn of runner, and gives their requests the next
 // turns. It reports false if another write is in progress.
-func (c *stateCell[T]) runBatch(ctx context.Context, runner *heldTurn) bool {
+func (c *stateCell[T]) runBatch(ctx context.Context, runner *gate.Turn) bool {
 	if !c.writing.CompareAndSwap(false, true) {
 		return false
 	}
 	defer c.writing.Store(false)
-	var callers []*heldTurn
-	defer func() { runner.passOn(callers) }() // also if Write panics
+	var callers []*gate.Turn
+	defer func() { runner.PassOn(callers) }() // also if Write panics
 	b := &batch[T]{cell: c, activation: c.activation, runner: runner}
 	defer b.abandon()
 	for range c.kind.batchSizeMax {
@@ -130,7 +131,7 @@ func (b *batch[T]) call(c *batchedChange[T], before T, v *T) {
 			c.err = errChangeNoReturn
 		}
 	}()
-	b.runner.actFor(c.turn, func() {
+	b.runner.ActFor(c.turn, func() {
 		c.header, c.err = c.apply(v, b.latestHeader())
 		if c.err == nil {
 			*v = b.cell.restoreKept(before, *v)
@@ -142,7 +143,7 @@ func (b *batch[T]) call(c *batchedChange[T], before T, v *T) {
 // get from Update. ok is false if only a write can tell.
 func (b *batch[T]) preview(c *batchedChange[T], after T) (kept T, size int, ok bool) {
 	defer func() { _ = recover() }() // the write repeats a panic of the application's JSON methods
-	b.runner.actFor(c.turn, func() {
+	b.runner.ActFor(c.turn, func() {
 		state := b.cell.state
 		stored, storedSize, err := state.store().Preview(after)
 		if err == nil {

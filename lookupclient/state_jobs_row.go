@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/keywork/runner"
+	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 )
 
@@ -137,7 +138,7 @@ func (j *keyJobs[T]) Amend(ctx context.Context, amendments []jobrow.Amendment) e
 // store waits for a turn, and stores an edit. The edit shares its write with the key's other changes, as in
 // State.Batch.
 func (j *keyJobs[T]) store(ctx context.Context, edit rowEdit[T]) (v T, err error) {
-	err = j.cell.host.takeTurn(ctx, func(ctx context.Context, turn *heldTurn) (err error) {
+	err = j.cell.host.takeTurn(ctx, func(ctx context.Context, turn *gate.Turn) (err error) {
 		v, err = j.cell.runInBatch(ctx, turn, edit)
 		return err
 	})

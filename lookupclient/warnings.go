@@ -8,6 +8,7 @@ import (
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/internal/throttle"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/placement"
 )
 
@@ -55,11 +56,11 @@ func (w *warnings) callbackFailed(message string, id placement.Identity, err err
 }
 
 // identityBusy logs a request that has got no turn, as an example for its kind.
-func (w *warnings) identityBusy(id placement.Identity, queue queueStatus, err error) {
-	key := warningKey{message: "identity is busy", kind: id.Kind, isLongTurn: queue.turnAge >= longTurn}
+func (w *warnings) identityBusy(id placement.Identity, queue gate.QueueStatus, err error) {
+	key := warningKey{message: "identity is busy", kind: id.Kind, isLongTurn: queue.TurnAge >= gate.LongTurn}
 	if suppressed, ok := w.limiter.AllowCount(key); ok {
 		w.logger.Warn(key.message, "kind", id.Kind, "identity", id.String(),
-			"turn_age", queue.turnAge.Round(time.Millisecond), "waiting", queue.waiting, "error", err, "more", suppressed)
+			"turn_age", queue.TurnAge.Round(time.Millisecond), "waiting", queue.Waiting, "error", err, "more", suppressed)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
 
@@ -57,7 +58,7 @@ func UnaryInterceptor(m *lookupclient.Member) grpc.UnaryServerInterceptor {
 		if !isRouted(ctx) {
 			return handler(ctx, req)
 		}
-		err = serve(ctx, m, nil, func(ctx context.Context, a *lookupclient.Activation, mark bool) (err error) {
+		err = serve(ctx, m, nil, func(ctx *gate.Request, a *lookupclient.Activation, mark bool) (err error) {
 			if mark {
 				_ = grpc.SetTrailer(ctx, metadata.Pairs(keyAccepted, "1")) // fails only if the call has ended
 			}
@@ -109,7 +110,7 @@ func serve(
 	ctx context.Context,
 	m *lookupclient.Member,
 	stream *serverStream,
-	handler func(ctx context.Context, a *lookupclient.Activation, mark bool) error,
+	handler func(ctx *gate.Request, a *lookupclient.Activation, mark bool) error,
 ) error {
 	md, _ := metadata.FromIncomingContext(ctx) // a copy
 	to, err := route.Parse(md[keyRoute])
@@ -119,7 +120,7 @@ func serve(
 	delete(md, keyRoute) // a handler must not see the attempt ID
 	var started, returned bool
 	var result error
-	run := func(ctx context.Context, a *lookupclient.Activation) error {
+	run := func(ctx *gate.Request, a *lookupclient.Activation) error {
 		started = true
 		result = handler(ctx, a, to.Mark)
 		returned = true
@@ -129,14 +130,13 @@ func serve(
 		return nil
 	}
 	scope := to.Enter(metadata.NewIncomingContext(ctx, md))
-	switch {
-	case stream == nil:
-		err = m.Do(&scope, to.Identity, to.Epoch, run)
-	case stream.subscriber:
-		err = m.Subscribe(&scope, to.Identity, to.Epoch, run)
-	default:
-		err = m.Do(&streamScope{scope, stream}, to.Identity, to.Epoch, run)
+	spec := gate.Spec{Class: gate.Call, SenderWait: to.Wait}
+	if stream != nil && stream.subscriber {
+		spec.Class = gate.Subscriber
+	} else if stream != nil {
+		spec.Transfer = streamTransfer{stream}
 	}
+	err = private.Of(m).Serve(&scope, to.Identity, to.Epoch, spec, run)
 	switch {
 	case !started:
 		return reject(ctx, to.Attempt, err)

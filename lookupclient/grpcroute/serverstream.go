@@ -12,6 +12,7 @@ import (
 
 	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/lookupclient/internal/route"
 )
 
@@ -31,7 +32,7 @@ type serverStream struct {
 	// Set before the handler starts.
 	ctx         context.Context
 	stopWaiting context.CancelFunc // makes serve return
-	canceler    route.Canceler
+	request     *gate.Request
 	activation  *lookupclient.Activation
 
 	moved     atomic.Bool // a message was sent or received since the last call of mayContinue
@@ -51,11 +52,11 @@ func (s *serverStream) serve(m *lookupclient.Member, handler func(grpc.ServerStr
 	go func() {
 		defer stopWaiting()
 		defer close(done)
-		result = serve(s.ServerStream.Context(), m, s, func(ctx context.Context, a *lookupclient.Activation, _ bool) error {
+		result = serve(s.ServerStream.Context(), m, s, func(ctx *gate.Request, a *lookupclient.Activation, _ bool) error {
 			if err := s.SendHeader(metadata.Pairs(keyAccepted, "1")); err != nil {
 				return err
 			}
-			s.ctx, s.canceler, s.activation = withActivation(ctx, a), ctx.(route.Canceler), a
+			s.ctx, s.request, s.activation = withActivation(ctx, a), ctx, a
 			close(started)
 			defer s.returned.Store(true)
 			err := handler(s)
@@ -79,7 +80,7 @@ func (s *serverStream) serve(m *lookupclient.Member, handler func(grpc.ServerStr
 		return result
 	}
 	if s.ctx.Err() == nil { // which sets a lost lease as the cause
-		s.canceler.Cancel(route.ErrStreamEnded)
+		s.request.Cancel(route.ErrStreamEnded)
 	}
 	return errStreamEnded
 }
@@ -96,17 +97,14 @@ func (s *serverStream) mayContinue() bool {
 	return moved && time.Since(s.begin) < shortStream
 }
 
-// streamScope is the context that the member gets for a stream. It implements [route.Transfer].
-type streamScope struct {
-	route.Scope
-	stream *serverStream
-}
+// streamTransfer implements [gate.Transfer]. The application sees serverStream, so the methods are on this type.
+type streamTransfer struct{ stream *serverStream }
 
-func (c *streamScope) WaitsForClient(time.Duration) bool { return true }
-func (c *streamScope) MayFinish() bool                   { return c.stream.mayContinue() }
-func (c *streamScope) IsSteady(time.Duration) bool       { return false }
+func (c streamTransfer) WaitsForClient(time.Duration) bool { return true }
+func (c streamTransfer) MayFinish() bool                   { return c.stream.mayContinue() }
+func (c streamTransfer) IsSteady(time.Duration) bool       { return false }
 
-func (c *streamScope) Cut() {
+func (c streamTransfer) Cut() {
 	c.stream.ended.Store(true)
 	c.stream.stopWaiting()
 }

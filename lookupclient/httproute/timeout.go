@@ -4,14 +4,11 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/internal/route"
 )
 
 // This file lets the member end a request that is late because of its client.
 
-var _ route.Transfer = (*exchange)(nil)
-
-// WaitsForClient implements [route.Transfer].
+// WaitsForClient implements [gate.Transfer].
 func (x *exchange) WaitsForClient(limit time.Duration) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -22,21 +19,21 @@ func (x *exchange) WaitsForClient(limit time.Duration) bool {
 	return isStream || isWaiting || hasWaited
 }
 
-// MayFinish implements [route.Transfer].
+// MayFinish implements [gate.Transfer].
 func (x *exchange) MayFinish() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.streamDone == nil && !x.hijacked
 }
 
-// IsSteady implements [route.Transfer]. Only a download can be.
+// IsSteady implements [gate.Transfer]. Only a download can be.
 func (x *exchange) IsSteady(period time.Duration) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return !x.isStream() && !x.hijacked && time.Since(x.flowedAt) < period
 }
 
-// Cut implements [route.Transfer]. A handler that has not begun its response can still send one.
+// Cut implements [gate.Transfer]. A handler that has not begun its response can still send one.
 func (x *exchange) Cut() {
 	x.mu.Lock()
 	upgraded := x.upgraded

@@ -15,7 +15,7 @@ func wakeMutants() []Mutant {
 		{
 			Name: "alarm-takes-no-turn", About: "an alarm callback runs between a handler's WakeBy and its write",
 			Package: "lookupclient/internal/integration", Test: "TestAlarm_DueDuringWrite",
-			patches: []patch{{"lookupclient/activation_requests.go", "newRequest(context.Background(), a, modeInternal)", "newRequest(context.Background(), a, modeSubscriber)"}},
+			patches: []patch{{"lookupclient/activation_alarm.go", "Class: gate.Internal", "Class: gate.Subscriber"}},
 		},
 		{
 			Name: "alarm-ends-own-set", About: "the result of an alarm callback omits a time that was set during the call (W1)",

@@ -16,21 +16,18 @@ const (
 	rejectionTime = 500 * time.Millisecond
 )
 
-// HoldTime returns how much longer a request may be held, which can be negative. ctx is the context that
-// Member.Do got, and waited is how long the request has waited for a turn.
-func HoldTime(ctx context.Context, waited time.Duration) time.Duration {
+// HoldTime returns how much longer a request may be held, which can be negative. ctx is the request's context.
+// senderWait is its [Route.Wait], and waited is how long it has waited for a turn.
+func HoldTime(ctx context.Context, senderWait, waited time.Duration) time.Duration {
 	hold := holdMax - waited
 	if deadline, ok := ctx.Deadline(); ok {
 		hold = min(hold, time.Until(deadline)-rejectionTime)
 	}
-	// It is no context value, because a handler's own calls must not inherit it.
-	if scope, ok := ctx.(interface{ senderWait() time.Duration }); ok && scope.senderWait() > 0 {
-		hold = min(hold, scope.senderWait()-waited-rejectionTime)
+	if senderWait > 0 {
+		hold = min(hold, senderWait-waited-rejectionTime)
 	}
 	return hold
 }
-
-func (s *Scope) senderWait() time.Duration { return s.wait }
 
 // appendWait appends the time until deadline, if that would shorten the hold.
 func appendWait(b []byte, deadline time.Time) []byte {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/berth/berth/lookupclient/internal/lazyctx"
 	"github.com/berth/berth/placement"
@@ -54,12 +53,11 @@ type Scope struct {
 	hops  int
 	chain string
 	turns string
-	wait  time.Duration
 }
 
 // Enter returns the scope of the request.
 func (r Route) Enter(ctx context.Context) Scope {
-	return Scope{ctx, r.Hops + 1, r.Chain, r.Turns, r.Wait}
+	return Scope{ctx, r.Hops + 1, r.Chain, r.Turns}
 }
 
 // Value implements [context.Context].

@@ -32,9 +32,9 @@ func (d *drainQueue) allowance(rate uint32, now time.Duration) int {
 }
 
 // beginDrain keeps new activations from starting, and queues all existing ones for stopSome.
-func (t *activationTable) beginDrain() {
-	t.stoppingAll = true
-	t.drain.replace(slices.Collect(maps.Values(t.activations)), t.host.now())
+func (s *stopScheduler) beginDrain() {
+	s.isStoppingAll = true
+	s.drain.replace(slices.Collect(maps.Values(s.table.activations)), s.table.host.now())
 }
 
 // stopSome stops as many activations of a leaving member as LeaveRate allows by now. Before beginDrain, it
@@ -43,19 +43,19 @@ func (t *activationTable) beginDrain() {
 //
 // One call stops at most stopsPerStep activations. If the rate allows more, again is ready, so that the member's
 // loop can handle other events and then call stopSome again. Otherwise again is nil.
-func (t *activationTable) stopSome() (again <-chan struct{}) {
-	d := &t.drain
-	if !t.stoppingAll && !t.host.config.LingerKept {
-		t.queueKept()
+func (s *stopScheduler) stopSome() (again <-chan struct{}) {
+	d := &s.drain
+	if !s.isStoppingAll && !s.table.host.config.LingerKept {
+		s.queueKept()
 	}
-	budget := len(t.activations)
-	if rate := t.host.config.LeaveRate; rate != 0 {
-		budget = d.allowance(rate, t.host.now())
+	budget := len(s.table.activations)
+	if rate := s.table.host.config.LeaveRate; rate != 0 {
+		budget = d.allowance(rate, s.table.host.now())
 	}
 	for n := min(budget, stopsPerStep); n > 0 && len(d.queue) > 0; {
 		a := d.queue[0]
 		d.queue[0], d.queue = nil, d.queue[1:]
-		if t.stopQueued(a) {
+		if s.stopQueued(a) {
 			d.stopped++
 			n--
 		}
@@ -71,37 +71,37 @@ func (t *activationTable) stopSome() (again <-chan struct{}) {
 const keptScanInterval = 2 * time.Second
 
 // queueKept queues the always-on activations that have not been asked to stop, if the next search for them is due.
-func (t *activationTable) queueKept() {
-	d, now := &t.drain, time.Now()
+func (s *stopScheduler) queueKept() {
+	d, now := &s.drain, time.Now()
 	if len(d.queue) > 0 || now.Before(d.nextScan) {
 		return
 	}
 	var kept []*Activation
-	for _, a := range t.activations {
+	for _, a := range s.table.activations {
 		if a.Kept() && !a.stopRequested {
 			kept = append(kept, a)
 		}
 	}
-	d.replace(kept, t.host.now())
+	d.replace(kept, s.table.host.now())
 	d.nextScan = now.Add(keptScanInterval)
 }
 
 // stopQueued is stopForLeave for an activation of the drainQueue. The always-on activations of a lingering member
 // stop before Leave has waited for the member's jobs, so each waits for its own.
-func (t *activationTable) stopQueued(a *Activation) bool {
-	if t.stoppingAll || !t.isCurrent(a) || a.stopRequested {
-		return t.stopForLeave(a)
+func (s *stopScheduler) stopQueued(a *Activation) bool {
+	if s.isStoppingAll || !s.table.isCurrent(a) || a.stopRequested {
+		return s.stopForLeave(a)
 	}
-	t.stopAfterJobs(a, ErrLeaving)
+	s.stopAfterJobs(a, ErrLeaving)
 	return true
 }
 
 // stopForLeave stops an activation gracefully, without a further wait for its jobs. It returns false if the
 // activation has ended, or was already asked to stop.
-func (t *activationTable) stopForLeave(a *Activation) bool {
-	if !t.isCurrent(a) || a.stopRequested {
+func (s *stopScheduler) stopForLeave(a *Activation) bool {
+	if !s.table.isCurrent(a) || a.stopRequested {
 		return false
 	}
-	t.scheduleStop(a, ErrLeaving)
+	s.scheduleStop(a, ErrLeaving)
 	return true
 }

@@ -1,11 +1,11 @@
-package lookupclient
+package gate
 
 // requestList is a circular list of requests.
 type requestList struct {
-	first *request // the oldest, or nil
+	first *Request // the oldest, or nil
 }
 
-func (l *requestList) add(r *request) {
+func (l *requestList) add(r *Request) {
 	if l.first == nil {
 		l.first, r.prev, r.next = r, r, r
 		return
@@ -14,7 +14,7 @@ func (l *requestList) add(r *request) {
 	r.prev.next, r.next.prev = r, r
 }
 
-func (l *requestList) remove(r *request) {
+func (l *requestList) remove(r *Request) {
 	r.prev.next, r.next.prev = r.next, r.prev
 	if r.next == r {
 		l.first = nil
@@ -25,14 +25,14 @@ func (l *requestList) remove(r *request) {
 }
 
 // moveBehind makes r follow ahead, which is another request of the list.
-func (l *requestList) moveBehind(r, ahead *request) {
+func (l *requestList) moveBehind(r, ahead *Request) {
 	l.remove(r)
 	r.prev, r.next = ahead, ahead.next
 	r.prev.next, r.next.prev = r, r
 }
 
 // all yields the requests, oldest first.
-func (l requestList) all(yield func(*request) bool) {
+func (l requestList) all(yield func(*Request) bool) {
 	for r := l.first; r != nil && yield(r) && r.next != l.first; {
 		r = r.next
 	}

@@ -1,19 +1,14 @@
-package lookupclient
+package gate
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
-	routing "github.com/berth/berth/lookupclient/internal/route"
+	"github.com/berth/berth/lookupclient/internal/route"
 )
 
-// This file enforces Kind.HandlerTimeout.
-
-// ErrHandlerTimeout indicates that a handler or [Kind.Alarm] ran past [Kind.HandlerTimeout]. It is
-// the cause of that handler's context, and of the activation's stop, if there is one.
-var ErrHandlerTimeout = errors.New("a handler did not return in time")
+// This file enforces Config.HandlerTimeout.
 
 // timeoutStage is how far a request is past its timeout. Stuck code crashes its activation immediately.
 // A request that depends on its client first ends alone, with the time that a stop would give it.
@@ -21,17 +16,17 @@ type timeoutStage uint8
 
 const (
 	stageInTime   timeoutStage = iota
-	stageCanceled              // its context is canceled, but its transfer may finish within Kind.StopTimeout
-	stageCut                   // it no longer waits for its client, and has Kind.StopTimeout to return
+	stageCanceled              // its context is canceled, but its transfer may finish within Config.StopTimeout
+	stageCut                   // it no longer waits for its client, and has Config.StopTimeout to return
 )
 
-// returnTimeMin covers a router's own delay in ending a write, if Kind.StopTimeout is shorter.
-const returnTimeMin = time.Second
+// ReturnTimeMin covers a router's own delay in ending a write, if Config.StopTimeout is shorter.
+const ReturnTimeMin = time.Second
 
 // handlerTimer stops an activation if a request's code runs for too long. A nil timer does nothing.
 type handlerTimer struct {
-	request  *request
-	transfer routing.Transfer // nil if the code waits for no client
+	request  *Request
+	transfer Transfer // nil if the code waits for no client
 	timer    *time.Timer
 
 	mu       sync.Mutex
@@ -42,13 +37,16 @@ type handlerTimer struct {
 	cutAt    time.Time // when stageCanceled ends at the latest
 }
 
-// startHandlerTimer returns a running timer, or nil if r has no limit. The caller must stop it.
-func startHandlerTimer(r *request) *handlerTimer { return startTransferTimer(r, nil) }
+// StartTimeout starts the timeout of the handler of r, if it has one. The caller must call StopTimeout.
+func (r *Request) StartTimeout() { r.timeout = startHandlerTimer(r, r.transfer) }
 
-// startTransferTimer is like startHandlerTimer, for code that may wait for a client. transfer may be nil.
-func startTransferTimer(r *request, transfer routing.Transfer) *handlerTimer {
+// StopTimeout ends the timeout for good.
+func (r *Request) StopTimeout() { r.timeout.stop() }
+
+// startHandlerTimer returns a running timer, or nil if r has no limit. transfer may be nil.
+func startHandlerTimer(r *Request, transfer Transfer) *handlerTimer {
 	limit := r.limit
-	if limit == 0 || r.mode == modeSubscriber {
+	if limit == 0 {
 		return nil
 	}
 	t := &handlerTimer{request: r, transfer: transfer, deadline: time.Now().Add(limit)}
@@ -104,10 +102,10 @@ func (t *handlerTimer) schedule(wait time.Duration) {
 }
 
 func (t *handlerTimer) fire() {
-	a := t.request.activation
-	cause := fmt.Errorf("%w: Kind.HandlerTimeout is %v", ErrHandlerTimeout, a.kind.HandlerTimeout)
+	owner := t.request.owner
+	cause := fmt.Errorf("%w: Kind.HandlerTimeout is %v", ErrHandlerTimeout, owner.Config().HandlerTimeout)
 	if warning := t.advance(cause); warning != "" {
-		a.host().warnings.callbackFailed(warning, a.Identity, cause)
+		owner.ReportTimeout(warning, cause)
 	}
 }
 
@@ -120,30 +118,35 @@ func (t *handlerTimer) advance(cause error) (warning string) {
 	if !isCounting || time.Now().Before(t.deadline) {
 		return ""
 	}
-	a := t.request.activation
-	returnTime := max(a.kind.StopTimeout, returnTimeMin)
-	waitsForClient := t.stage == stageInTime && t.transfer != nil && t.transfer.WaitsForClient(a.kind.HandlerTimeout)
+	config := t.request.owner.Config()
+	returnTime := max(config.StopTimeout, ReturnTimeMin)
+	waitsForClient := t.stage == stageInTime && t.transfer != nil && t.transfer.WaitsForClient(config.HandlerTimeout)
 	switch {
-	case waitsForClient && a.kind.hasDefaultHandlerTimeout && !a.hasQueuedRequests():
-		t.schedule(routing.StreamGrace) // the program has not asked for its streams to end
+	case waitsForClient && config.HasDefaultHandlerTimeout && !t.delaysOthers():
+		t.schedule(route.StreamGrace) // the program has not asked for its streams to end
 	case waitsForClient:
-		t.stage, t.cutAt = stageCanceled, time.Now().Add(a.kind.StopTimeout)
+		t.stage, t.cutAt = stageCanceled, time.Now().Add(config.StopTimeout)
 		t.request.Cancel(cause)
-		t.schedule(routing.StreamGrace)
+		t.schedule(route.StreamGrace)
 		return "a stream or a slow client's request timed out"
 	case t.stage == stageCanceled && time.Now().Before(t.cutAt) && t.transfer.MayFinish():
-		t.schedule(routing.StreamGrace)
-	case t.stage == stageCanceled && t.transfer.IsSteady(returnTime) && !a.hasQueuedRequests():
-		t.schedule(routing.StreamGrace) // a cut would help no other request, and a stop has its own timeout
+		t.schedule(route.StreamGrace)
+	case t.stage == stageCanceled && t.transfer.IsSteady(returnTime) && !t.delaysOthers():
+		t.schedule(route.StreamGrace) // a cut would help no other request, and a stop has its own timeout
 	case t.stage == stageCanceled:
 		t.stage = stageCut
 		go t.transfer.Cut()
 		t.schedule(returnTime)
 	default:
 		t.stopped = true
-		a.stopAsCrash(cause)
+		t.request.owner.OnStuck(cause)
 		t.request.Cancel(cause)
 		return "handler timed out"
 	}
 	return ""
+}
+
+// delaysOthers reports whether another request waits for the turn.
+func (t *handlerTimer) delaysOthers() bool {
+	return t.request.owner.Config().Serial && t.request.gate.HasQueue()
 }
