@@ -3,7 +3,7 @@
 import { encode } from "./value.js";
 
 /** The same limit as in Go's package jobrow. */
-const ARGS_BYTES_MAX = 64 << 10;
+export const ARGS_BYTES_MAX = 64 << 10;
 
 /** Matches each number that may be an integer from 2^53, or too large for a float. A match within a string is harmless. */
 const LARGE_NUMBER = /(?<![\d.])\d{16}|\d[eE]\+?\d{3}/;

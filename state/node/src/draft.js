@@ -13,10 +13,10 @@ import { Entry, idempotencyKeyOf, RETRY_SEPARATOR } from "./header.js";
 import { encode, isContainer } from "./value.js";
 
 // The same limits as in Go's packages jobrow and placement.
-const NAME_BYTES_MAX = 64;
-const ID_BYTES_MAX = 512;
-const ENTRIES_BYTES_MAX = 1 << 20;
-const FINISHING_BYTES_MAX = 3 << 20;
+export const NAME_BYTES_MAX = 64;
+export const ID_BYTES_MAX = 512;
+export const ENTRIES_BYTES_MAX = 1 << 20;
+export const FINISHING_BYTES_MAX = 3 << 20;
 const KEY_BYTES_MAX = 512;
 const KIND = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 

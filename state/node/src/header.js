@@ -223,8 +223,9 @@ function parseHeader(line) {
     const deliveryRecords = stored.receipts ?? [];
     const floor = stored.floor ?? 0;
     for (const { args } of jobs) JSON.parse(args ?? "null"); // the agent would reject a report with invalid JSON
-    const hasValidEntries = jobs.every(({ t, at }) => typeof t === "string" && typeof at === "number");
-    const isValid = line.startsWith("{") && hasValidEntries && Array.isArray(deliveryRecords) && typeof floor === "number";
+    const hasValidEntries = jobs.every(({ t, name, at }) => typeof t === "string" && typeof name === "string" && Number.isInteger(at));
+    const hasValidRecords = Array.isArray(deliveryRecords) && deliveryRecords.every((token) => typeof token === "string");
+    const isValid = line.startsWith("{") && hasValidEntries && hasValidRecords && Number.isInteger(floor);
     return isValid ? new Header(jobs.map((fields) => new Entry(fields)), deliveryRecords, floor) : undefined;
   } catch {
     return undefined;

@@ -15,7 +15,7 @@ import { keyOf, kindOf } from "./owner.js";
  * The same limit as in Go's package jobrow. While a key has this many delivery records, further messages wait in their
  * senders' rows.
  */
-const DELIVERY_RECORDS_MAX = 20_000;
+export const DELIVERY_RECORDS_MAX = 20_000;
 
 /**
  * @typedef {{ from: string, isForget?: boolean, messages: Fields[] }} Delivery in the sender's order

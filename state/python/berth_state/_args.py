@@ -43,5 +43,11 @@ def _finite_float(text: str) -> float:
     return number
 
 
+def _reject_constant(text: str) -> None:
+    """The module json accepts NaN and Infinity, but the agent and the other languages do not."""
+    raise ValueError(f"the args have {text}, which is no JSON")
+
+
 _decoder = json.JSONDecoder(parse_float=_finite_float)
-_syntax_checker = json.JSONDecoder(parse_int=str)  # int rejects more than 4,300 digits
+# parse_int is str, because int rejects more than 4,300 digits.
+_syntax_checker = json.JSONDecoder(parse_int=str, parse_constant=_reject_constant)

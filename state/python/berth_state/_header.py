@@ -212,18 +212,30 @@ def _entry_of(text: str) -> Entry:
 
 
 def _parse(fields: dict[str, Any]) -> Header:
-    # Go prints an empty list as null.
-    header = Header(
-        delivery_records=tuple(fields.get("receipts") or ()), floor=int(fields.get("floor", 0))
-    )
-    for entry in fields.get("jobs") or ():
+    records = tuple(_field(fields, "receipts", default=[]))
+    if not all(isinstance(token, str) for token in records):
+        raise TypeError("a delivery record is no string")
+    header = Header(delivery_records=records, floor=_field(fields, "floor", default=0))
+    for entry in _field(fields, "jobs", default=[]):
         if not isinstance(entry["t"], str) or not isinstance(entry["name"], str):
             raise TypeError("a token or a name is no string")
+        if type(entry["at"]) is not int:  # isinstance would accept a bool
+            raise TypeError("a time is no integer")
         if "args" in entry:
             check_syntax(entry["args"])  # the agent would reject a report with invalid JSON
         header._put(entry, _text_of(entry))
     header.take_changed()
     return header
+
+
+def _field(fields: dict[str, Any], name: str, default: object) -> Any:
+    """Returns a field of the default's type. null counts as missing, as it does in Go."""
+    value = fields.get(name)
+    if value is None:
+        return default
+    if type(value) is not type(default):
+        raise TypeError(f"{name} is no {type(default).__name__}")
+    return value
 
 
 def _bytes_of(text: str) -> int:

@@ -7,5 +7,7 @@
 // TestJobs_Ledger counts the jobs and messages of instances in Node.js, Python and Go through faults.
 // TestJobs_Operator finds and repairs incidents in each of them with the command berth job.
 //
+// The unit tests, which need no database, are in state/node/test and state/python/tests.
+//
 // TEST_LONG=1 adds TestMutants, which removes each rule from the libraries, and expects its row to fail.
 package state

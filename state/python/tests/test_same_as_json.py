@@ -1,16 +1,17 @@
-"""Usage: python3 same.py SEED
-
-Compares each shortcut of update with plain JSON, for random values:
+"""Compares each shortcut of update with plain JSON, for random values:
 
 - The result is the copy that the check of the value has decoded.
 - deadline gets a copy from marshal, and runs once for each change.
 - The size of a text comes from the check for halves of surrogate pairs.
 - A header keeps the text of each entry, and their total size.
+
+A failure shows its seed. Set TEST_SEED to repeat it.
 """
 
 import json
+import os
 import random
-import sys
+import unittest
 from collections import Counter
 from typing import Any
 
@@ -26,7 +27,9 @@ CHARACTERS = 'a"\\\n\x00é\u2028\ud83d\ude00😀'
 SCALARS = [None, True, False, 0, 1, -(2**70), 0.1, -0.0, 1.0, 1e300]
 UNSTORABLE = [float("nan"), float("inf"), (1,), {1}, b"", {7: 1}, {None: 1}, Counter("a")]
 
-rng = random.Random(int(sys.argv[1]))
+SEED = int(os.environ.get("TEST_SEED") or random.randrange(2**32))
+
+rng = random.Random()
 
 
 def random_text() -> str:
@@ -119,6 +122,14 @@ def check_headers() -> None:
         assert carts._kind.copies._copies["cart/1"].header.entries_bytes == size, line
 
 
-check_values()
-check_headers()
-print("same")
+class SameAsJsonTest(unittest.TestCase):
+    def setUp(self) -> None:
+        rng.seed(SEED)
+
+    def test_values(self) -> None:
+        with self.subTest(TEST_SEED=SEED):
+            check_values()
+
+    def test_headers(self) -> None:
+        with self.subTest(TEST_SEED=SEED):
+            check_headers()
