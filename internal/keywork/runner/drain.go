@@ -17,7 +17,7 @@ var errDrains = errors.New("the key is about to move")
 // once no attempt is running. The caller should keep serving its keys until then, or until its own time limit,
 // because a request for a stopping key would have to wait for that key's jobs.
 //
-// From now on, a key that has a due job calls [Key.Move] as soon as none of its jobs is running. Messages are
+// From now on, a key that has a due job calls [Holder.Move] as soon as none of its jobs is running. Messages are
 // still delivered: they are quick, and a request may be waiting for the reply to one.
 func (r *Runner) Drain() <-chan struct{} {
 	r.mu.Lock()

@@ -110,7 +110,7 @@ func (q *Queue) begin(l *lane) {
 	}
 }
 
-// start runs an attempt for the first entry of a lane, on a new goroutine. isDelivery is for [Key.Hold]. The
+// start runs an attempt for the first entry of a lane, on a new goroutine. isDelivery is for [Holder.Hold]. The
 // caller holds mu.
 func (q *Queue) start(l *lane, isDelivery bool, work func(*attempt, context.Context) error) {
 	a := &attempt{queue: q, lane: l, history: l.history}

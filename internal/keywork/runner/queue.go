@@ -194,7 +194,7 @@ func (q *Queue) laneOf(r route) *lane {
 }
 
 // Close keeps the queue from starting further attempts. It need not abort the running ones, because
-// [Key.Hold] does that when the key stops.
+// [Holder.Hold] does that when the key stops.
 func (q *Queue) Close() {
 	q.endLifetime()
 	q.beginDraining() // or the runner's context would keep that of the queue

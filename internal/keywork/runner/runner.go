@@ -13,7 +13,12 @@ import (
 
 // Key is one activation, as the runner sees it. Its methods may run concurrently.
 type Key interface {
+	Holder
 	Row
+}
+
+// Holder is the part of a [Key] that its member implements.
+type Holder interface {
 	// Hold calls work, and keeps the key from being idle meanwhile. It cancels work's context as soon as
 	// the key begins to stop. If the key has stopped, it returns an error instead.
 	//
