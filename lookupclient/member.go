@@ -12,6 +12,7 @@ import (
 
 	"github.com/berth/berth/internal/bootclock"
 	"github.com/berth/berth/internal/busiest"
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/keywork/runner"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
@@ -97,6 +98,7 @@ type MemberConfig struct {
 	Now func() time.Duration
 
 	deliver    runner.Deliver // nil unless a service.Service runs the member
+	linked     *linkedWork    // nil unless the agent runs the member
 	linkedJobs *linkedJobs    // nil unless the agent runs the member
 }
 
@@ -139,6 +141,7 @@ type Member struct {
 	bootClock          bool         // config.Now is BootClock
 	loop               *memberLoop
 	table              *activationTable
+	work               *keywork.Host
 	ctx                context.Context // canceled, with the reason, when the member begins to stop
 	cancel             context.CancelCauseFunc
 	tasks              sync.WaitGroup          // the goroutines that Close waits for
@@ -196,7 +199,6 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		return nil, &Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error(), err: err}
 	}
 	config.applyDefaultLimits()
-	tables := newTableCheck(&config)
 	recorder, err := newRunRecorder(config.RunDir, client.logger)
 	if err != nil {
 		return nil, err
@@ -210,6 +212,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		events: make(chan func(), 1024), eventsDone: make(chan struct{}),
 	}
 	x.ctx, x.cancel = context.WithCancelCause(ctxlog.With(context.Background(), client.loggerOrDefault))
+	x.work = x.newWorkHost()
 	x.table, err = newActivationTable(x.ctx, x, &x.config, client, &x.tasks)
 	if err == nil {
 		err = client.metrics.observeLease(x)
@@ -223,7 +226,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	go x.loop.run()
 	select {
 	case <-x.joined:
-		if err := tables.run(ctx, x); err != nil {
+		if err := x.startStoredWork(ctx); err != nil {
 			return nil, err
 		}
 		client.addLocalMember(x)

@@ -7,13 +7,14 @@ import (
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/healthcheck"
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient/internal/gate"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 	"github.com/berth/berth/placement"
 )
 
-// privateMember is what the routers and package service need of a [Member], beyond its exported methods.
+// privateMember is what the routers, package service and the agent need of a [Member], beyond its exported methods.
 // They get it from [private.Of].
 type privateMember struct{ m *Member }
 
@@ -33,6 +34,9 @@ func (p privateMember) Serve(
 ) error {
 	return p.m.serve(ctx, id, epoch, spec, handler)
 }
+
+// Work returns the host of the member's stored work.
+func (p privateMember) Work() *keywork.Host { return p.m.work }
 
 // IsSerial reports whether the member hosts the kind, and the kind's requests take turns.
 func (p privateMember) IsSerial(kind string) bool { return p.m.config.Kinds[kind].Serial }

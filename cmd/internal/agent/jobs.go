@@ -111,7 +111,7 @@ func (k linkedKey) Hold(ctx context.Context, isDelivery bool, work func(ctx cont
 	r, a := k.run, k.activation
 	select {
 	// An alarm can activate a key before the agent has compared the service's tables with those of the others.
-	case <-r.tables.joined:
+	case <-r.joined:
 	case <-a.Stopping():
 		return errKeyStops
 	}

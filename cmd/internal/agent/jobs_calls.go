@@ -35,7 +35,7 @@ func (t linkedTables) SweepPage(ctx context.Context, kind, after string) (sweep.
 // loadForRepair makes the State load a key and report its entries. Behind the agent, an activation alone loads nothing.
 func (r *run) loadForRepair(ctx context.Context, a *lookupclient.Activation) error {
 	select {
-	case <-r.tables.joined:
+	case <-r.joined:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

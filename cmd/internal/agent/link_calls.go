@@ -33,7 +33,6 @@ var errDeadlineTimeout = errors.New("onDeadline has not finished in time, and wa
 // startLinks begins to accept the links of the service's States, and connects them to this run.
 func (r *run) startLinks(links *link.Server) {
 	r.links = links
-	r.tables = &tableCheck{announced: map[string]string{}, joined: make(chan struct{})}
 	r.jobs = newJobQueues(r)
 	r.front.links.Store(links)
 	links.Start(link.Config{

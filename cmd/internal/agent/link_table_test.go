@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
+	"github.com/berth/berth/internal/keywork"
 )
 
 func TestLink_RouteWithoutState(t *testing.T) {
@@ -34,8 +35,8 @@ func TestLink_RouteWithoutState(t *testing.T) {
 		sender.startWithState(docState, noDeadline)
 		time.Sleep(15 * time.Second)
 		sender.shutDown()
-		if err := sender.wait(); !errors.Is(err, errOtherTable) {
-			t.Errorf("got %v, want %v", err, errOtherTable)
+		if err := sender.wait(); !errors.Is(err, keywork.ErrOtherTable) {
+			t.Errorf("got %v, want %v", err, keywork.ErrOtherTable)
 		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/agent/link"
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/placement"
 )
 
@@ -296,8 +297,8 @@ func TestLink_OtherTable(t *testing.T) {
 		late := l.newLinkAgent("late", new(sync.Map)).start()
 		late.openState("late", lazy, noDeadline).call(link.OpServe, link.Frame{TableID: "8"})
 		for _, a := range []*labAgent{early, late} {
-			if err := a.wait(); !errors.Is(err, errOtherTable) {
-				t.Errorf("%s: got %v, want %v", a.name, err, errOtherTable)
+			if err := a.wait(); !errors.Is(err, keywork.ErrOtherTable) {
+				t.Errorf("%s: got %v, want %v", a.name, err, keywork.ErrOtherTable)
 			}
 		}
 	})

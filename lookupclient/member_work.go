@@ -1,0 +1,128 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+
+	"github.com/berth/berth/internal/keywork"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// This file connects a member to its [keywork.Host], which does the member's stored work. activation_jobs.go has the
+// side of an activation.
+
+// linkedWork is what the agent provides in place of Go States, because its States are in another process.
+type linkedWork struct {
+	config keywork.Config
+}
+
+// SetLinkedWork makes the member's host use the agent's States. The caller must then call [keywork.Host.CheckTables]
+// after the join, because only the agent can stop its service.
+func (p privateMemberConfig) SetLinkedWork(config keywork.Config) {
+	p.c.linked = &linkedWork{config}
+}
+
+// newWorkHost returns the host of a member that has yet to join, and adds what the host needs to the member's
+// configuration.
+func (m *Member) newWorkHost() *keywork.Host {
+	var config keywork.Config
+	if m.config.linked != nil {
+		config = m.config.linked.config
+	} else {
+		config = m.describeStates()
+	}
+	config.Name = m.config.Name
+	host := keywork.NewHost(workMember{m}, config)
+
+	m.config.Labels = host.Labels(m.config.Labels)
+	m.config.Kinds = maps.Clone(m.config.Kinds)
+	for name, k := range m.config.Kinds {
+		// A Go State claims its row in Kind.Activate.
+		if k.state != nil && k.state.storeID() != "" {
+			k.Activate = afterTableCheck(host, k.Activate)
+			m.config.Kinds[name] = k
+		}
+	}
+	return host
+}
+
+// describeStates returns the host's configuration for the member's Go States.
+func (m *Member) describeStates() keywork.Config {
+	config := keywork.Config{
+		Kinds: map[string]keywork.Kind{},
+		Log:   m.client.loggerOrDefault,
+	}
+	for name, k := range m.config.Kinds {
+		if k.state != nil {
+			config.Kinds[name] = keywork.Kind{TableID: k.state.storeID()}
+		}
+	}
+	return config
+}
+
+// afterTableCheck returns a function that calls activate only once the member's tables have passed their check.
+func afterTableCheck(host *keywork.Host, activate func(context.Context, *Activation) error) func(context.Context, *Activation) error {
+	return func(ctx context.Context, a *Activation) error {
+		if err := host.AwaitTables(ctx); err != nil || activate == nil {
+			return err
+		}
+		return activate(ctx, a)
+	}
+}
+
+// startStoredWork checks the tables of a member that has just joined. If the check fails, the member leaves the cluster
+// and is closed.
+func (m *Member) startStoredWork(ctx context.Context) error {
+	if m.config.linked != nil {
+		return nil
+	}
+	checking, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		defer cancel()
+		select {
+		case <-checking.Done():
+		case <-m.ctx.Done():
+		case <-m.client.closed:
+		}
+	}()
+	err := m.work.CheckTables(checking)
+	if err == nil {
+		return nil
+	}
+
+	m.EndLinger()
+	_ = m.Leave(ctx) // if Leave fails, the cluster removes the member when its lease expires
+	m.Close()
+	if errors.Is(err, keywork.ErrOtherTable) {
+		return fmt.Errorf("%w: join: %w", ErrInvalid, err)
+	}
+	return fmt.Errorf("join: %w", err)
+}
+
+// workMember implements [keywork.Member].
+type workMember struct{ m *Member }
+
+func (w workMember) Cluster() string { return w.m.client.servers.ID.Get() }
+
+func (w workMember) Incarnation() placement.Incarnation { return w.m.State().Incarnation }
+
+func (w workMember) LiveMembers(ctx context.Context) (live []*apiv1.Member, _ error) {
+	err := w.m.client.visitMembers(ctx, func(other *apiv1.Member) {
+		if other.State == apiv1.Member_LIVE {
+			live = append(live, other)
+		}
+	})
+	return live, err
+}
+
+func (w workMember) WithRow(
+	ctx context.Context, id placement.Identity, epoch placement.Epoch, work func(context.Context, keywork.Row) error,
+) error {
+	return w.m.Subscribe(ctx, id, epoch, func(ctx context.Context, a *Activation) error { return work(ctx, nil) })
+}
+
+func (workMember) IsGone(err error) bool { return errors.Is(err, ErrGone) }
