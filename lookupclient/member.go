@@ -230,7 +230,6 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 			return nil, err
 		}
 		client.addLocalMember(x)
-		x.sweepAfterRestore()
 		return x, nil
 	case <-ctx.Done():
 		x.cancel(ErrClosed)

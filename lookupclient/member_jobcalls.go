@@ -8,9 +8,7 @@ import (
 	"slices"
 
 	"github.com/berth/berth/internal/keywork/jobcalls"
-	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/keywork/runner"
-	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
@@ -19,7 +17,6 @@ import (
 
 // linkedJobs is what the agent provides in place of a Go State, because its jobs are in another process.
 type linkedJobs struct {
-	table  jobcalls.Table
 	runner *runner.Runner
 	load   func(context.Context, *Activation) error
 }
@@ -27,9 +24,9 @@ type linkedJobs struct {
 // SetLinkedJobs makes the member serve the calls of berth job for all its kinds, from the agent's table and runner. load
 // must make that runner know the entries of an activation.
 func (p privateMemberConfig) SetLinkedJobs(
-	table jobcalls.Table, runner *runner.Runner, load func(context.Context, *Activation) error,
+	runner *runner.Runner, load func(context.Context, *Activation) error,
 ) {
-	p.c.linkedJobs = &linkedJobs{table, runner, load}
+	p.c.linkedJobs = &linkedJobs{runner, load}
 }
 
 // newJobHost returns the host for the member's calls of berth job. It has no kinds if the member has no jobs.
@@ -37,13 +34,12 @@ func (m *Member) newJobHost() *jobcalls.Host {
 	host := &jobcalls.Host{Kinds: slices.Sorted(maps.Keys(m.config.Kinds))}
 	load := func(context.Context, *Activation) error { return nil } // a Go State loads in Kind.Activate
 	if linked := m.config.linkedJobs; linked != nil {
-		host.Table, host.Runner, load = linked.table, linked.runner, linked.load
+		host.Table, host.Runner, load = m.work.Tables(), linked.runner, linked.load
 	} else {
-		host.Table = storedTables{m}
+		host.Table = m.work.Tables()
 		host.Runner, _ = m.table.jobRunner()
 		host.Kinds = slices.DeleteFunc(host.Kinds, func(name string) bool {
-			kind := m.config.Kinds[name]
-			return kind.sweptTable() == nil
+			return m.newStateTable(name, m.config.Kinds[name]) == nil
 		})
 	}
 	host.WithKey = func(
@@ -76,34 +72,4 @@ func (l *memberLoop) handleJobCall(call *apiv1.JobCall) {
 		reply := l.jobHost.Serve(l.m.ctx, call)
 		stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_JobReply{JobReply: reply}})
 	})
-}
-
-// storedTables implements [jobcalls.Table] with the States of package sqlstate.
-type storedTables struct{ m *Member }
-
-func (t storedTables) Headers(ctx context.Context, kind, after string) (jobrow.HeaderPage, error) {
-	table := new(t.m.config.Kinds[kind]).sweptTable()
-	if table == nil {
-		return jobrow.HeaderPage{}, jobcalls.ErrUnsupported
-	}
-	rows, next, err := table.Scan(ctx, kind, after)
-	page := jobrow.HeaderPage{Rows: len(rows), Next: next}
-	for _, row := range rows {
-		if row.Header != "" {
-			page.Headers = append(page.Headers, jobrow.StoredHeader{Key: row.Key, Text: row.Header})
-		}
-	}
-	return page, err
-}
-
-func (t storedTables) Header(ctx context.Context, id placement.Identity) (string, error) {
-	table := new(t.m.config.Kinds[id.Kind]).sweptTable()
-	if table == nil {
-		return "", jobcalls.ErrUnsupported
-	}
-	return table.Header(ctx, id)
-}
-
-func (t storedTables) SweepPage(ctx context.Context, kind, after string) (sweep.Result, error) {
-	return t.m.sweepPage(ctx, kind, after)
 }

@@ -20,7 +20,7 @@ type linkedWork struct {
 }
 
 // SetLinkedWork makes the member's host use the agent's States. The caller must then call [keywork.Host.CheckTables]
-// after the join, because only the agent can stop its service.
+// and [keywork.Host.SweepAfterRestore] after the join, because only the agent knows when its service stops.
 func (p privateMemberConfig) SetLinkedWork(config keywork.Config) {
 	p.c.linked = &linkedWork{config}
 }
@@ -57,7 +57,7 @@ func (m *Member) describeStates() keywork.Config {
 	}
 	for name, k := range m.config.Kinds {
 		if k.state != nil {
-			config.Kinds[name] = keywork.Kind{TableID: k.state.storeID()}
+			config.Kinds[name] = keywork.Kind{TableID: k.state.storeID(), Table: m.newStateTable(name, k)}
 		}
 	}
 	return config
@@ -73,8 +73,8 @@ func afterTableCheck(host *keywork.Host, activate func(context.Context, *Activat
 	}
 }
 
-// startStoredWork checks the tables of a member that has just joined. If the check fails, the member leaves the cluster
-// and is closed.
+// startStoredWork checks the tables of a member that has just joined, and then looks for a restore. If the check fails,
+// the member leaves the cluster and is closed.
 func (m *Member) startStoredWork(ctx context.Context) error {
 	if m.config.linked != nil {
 		return nil
@@ -91,6 +91,7 @@ func (m *Member) startStoredWork(ctx context.Context) error {
 	}()
 	err := m.work.CheckTables(checking)
 	if err == nil {
+		go m.work.SweepAfterRestore(m.ctx)
 		return nil
 	}
 

@@ -20,8 +20,8 @@ type anyState interface {
 	// storeCheck returns nil if the State has no Store.
 	storeCheck() func(context.Context) error
 	hasJobs() bool
-	// sweptTable returns nil unless package sqlstate has made the State.
-	sweptTable() jobhook.Swept
+	// scanner returns nil unless package sqlstate has made the State.
+	scanner() jobhook.Scanner
 	// load claims and reads the row of a new activation.
 	load(ctx context.Context, a *Activation, host stateHost, kind *stateKind) (loadedState, error)
 }

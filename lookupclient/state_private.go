@@ -17,13 +17,11 @@ func (privateState[T]) For(s *State[T]) privateState[T] { return privateState[T]
 
 // SetTable records the table that package sqlstate has opened for the State. The State cannot learn that from
 // its Store, which the application may replace with a wrapper.
-func (p privateState[T]) SetTable(table *jobhook.Table, rows jobhook.Rows[T]) {
+func (p privateState[T]) SetTable(table *jobhook.Table, rows jobhook.Rows[T], scanner jobhook.Scanner) {
 	p.s.table = table
 	p.s.rows = rows
+	p.s.scans = scanner
 }
-
-// SetSwept lets a member sweep that table.
-func (p privateState[T]) SetSwept(table jobhook.Swept) { p.s.swept = table }
 
 // MoveAfterDelete adds a function that runs once a deletion is stored. It takes over what a function of
 // [State.KeepOnDelete] has kept.

@@ -66,7 +66,7 @@ func (s *State[T]) hasJobs() bool { return s.handlers != nil }
 
 func (s *State[T]) storeID() string { return s.store().ID() }
 
-func (s *State[T]) sweptTable() jobhook.Swept { return s.swept }
+func (s *State[T]) scanner() jobhook.Scanner { return s.scans }
 
 func (s *State[T]) storeCheck() func(context.Context) error {
 	if s.Store == nil {

@@ -22,6 +22,8 @@ type Config struct {
 type Kind struct {
 	// TableID identifies the kind's table. It is empty if the table has no ID, or is not open when the member joins.
 	TableID string
+	// Table is nil if no row of the kind can need an alarm, or if the rows cannot be listed.
+	Table Table
 }
 
 // Host does the stored work of one member. It is safe for concurrent use.
@@ -63,3 +65,5 @@ func (h *Host) kindsWith(property func(Kind) bool) []string {
 }
 
 func hasTableID(k Kind) bool { return k.TableID != "" }
+
+func hasTable(k Kind) bool { return k.Table != nil }

@@ -117,7 +117,7 @@ func reasonOf(err error) apiv1.Reason {
 		return apiv1.ReasonJobNotFound
 	case errors.Is(err, ErrKeyStopped):
 		return apiv1.ReasonEpochMismatch
-	case errors.Is(err, ErrUnsupported), errors.Is(err, sweep.ErrUnsupported):
+	case errors.Is(err, ErrUnsupported):
 		return apiv1.ReasonUnsupportedVersion
 	case errors.Is(err, errPageToken):
 		return apiv1.ReasonInvalidArgument

@@ -4,13 +4,12 @@
 // therefore leave work that nothing wakes. A sweep reads the table in pages, and has each key with such work
 // activated, because only a key's owner may set its alarm.
 //
-// This package has the pace of a sweep, and decides which member sweeps after a restore of berth. A Go member and the
-// agent both use it. It knows no SQL and no member.
+// This package has the pace of a sweep, and decides which member sweeps after a restore of berth. It knows no SQL
+// and no member.
 package sweep
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -27,31 +26,28 @@ const (
 	CallTimeout = 30 * time.Second
 )
 
-// ErrUnsupported indicates that a member cannot sweep a kind.
-var ErrUnsupported = errors.New("takes no calls of berth job for this kind: its service has no State with jobs, messages or a deadline")
-
 // Page is what a sweep has found in some adjacent rows of a kind.
 type Page struct {
 	Keys []string // those that have a job, a message or a deadline, or that cannot be read
 	Rows int      // that are not empty
 	Next string   // the last key of the page, or "" if no page follows
+	// Wake has one of the keys activated, and returns nil once that key has its alarm.
+	Wake func(ctx context.Context, key string) error
 }
 
-// Result is the outcome of [WakeAll].
+// Result is the outcome of [WakePage].
 type Result struct {
 	Next                  string // as in [Page]
 	Rows, Woken, Failures int
 	Failure               string // one of the failures
 }
 
-// WakeAll calls wake for each key of the page that scan returns. wake returns nil once the key has its alarm. A key
-// that fails does not keep the others from their calls.
+// WakePage wakes each key of the page that scan returns. A key that fails does not keep the others from their
+// calls.
 //
-// WakeAll then rests for as long as it has worked. So a series of calls leaves the database and the members alone
+// WakePage then rests for as long as it has worked. So a series of calls leaves the database and the members alone
 // for half of the time, and slows down if they do.
-func WakeAll(
-	ctx context.Context, scan func(context.Context) (Page, error), wake func(ctx context.Context, key string) error,
-) (Result, error) {
+func WakePage(ctx context.Context, scan func(context.Context) (Page, error)) (Result, error) {
 	began := time.Now()
 	scanning, cancel := context.WithTimeout(ctx, CallTimeout)
 	page, err := scan(scanning)
@@ -68,7 +64,7 @@ func WakeAll(
 		wakes.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 			defer cancel()
-			err := wake(ctx, key)
+			err := page.Wake(ctx, key)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {

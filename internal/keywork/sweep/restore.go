@@ -41,7 +41,7 @@ type Member struct {
 	Incarnation func() placement.Incarnation
 	// Available returns the incarnations that are live and not cordoned.
 	Available func(context.Context) ([]placement.Incarnation, error)
-	// SweepPage returns the result of [WakeAll] for the page that follows a key, or for the first page.
+	// SweepPage returns the result of [WakePage] for the page that follows a key, or for the first page.
 	SweepPage func(ctx context.Context, after string) (Result, error)
 
 	Info, Warn func(message string, args ...any)

@@ -109,8 +109,11 @@ func (s *site) join(generation uint16, index uint64) (self placement.Incarnation
 			return all, nil
 		},
 		SweepPage: func(ctx context.Context, after string) (Result, error) {
-			scan := func(context.Context) (Page, error) { return s.scan(after) }
-			return WakeAll(ctx, scan, func(ctx context.Context, key string) error { return s.wake(ctx, self, key) })
+			return WakePage(ctx, func(context.Context) (Page, error) {
+				page, err := s.scan(after)
+				page.Wake = func(ctx context.Context, key string) error { return s.wake(ctx, self, key) }
+				return page, err
+			})
 		},
 	}
 	ctx, cancel := context.WithTimeout(s.t.Context(), 24*time.Hour)

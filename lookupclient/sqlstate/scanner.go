@@ -13,13 +13,13 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// sweptTable implements [jobhook.Swept]. A mark is a row with the epoch 0, so the ordinary statements fit it.
-type sweptTable struct {
+// tableScanner implements [jobhook.Scanner]. A mark is a row with the epoch 0, so the ordinary statements fit it.
+type tableScanner struct {
 	db    *sqlpool.DB
 	table *table
 }
 
-func (s sweptTable) ReadMark(ctx context.Context, name string) (sweep.Row, error) {
+func (s tableScanner) ReadMark(ctx context.Context, name string) (sweep.Row, error) {
 	if err := s.db.Exec(ctx, s.table.claim, name, int64(0)); err != nil {
 		return sweep.Row{}, err
 	}
@@ -30,7 +30,7 @@ func (s sweptTable) ReadMark(ctx context.Context, name string) (sweep.Row, error
 	return sweep.Row{Version: r.version, Value: r.value.String}, err
 }
 
-func (s sweptTable) WriteMark(ctx context.Context, name string, row sweep.Row) (isWritten bool, _ error) {
+func (s tableScanner) WriteMark(ctx context.Context, name string, row sweep.Row) (isWritten bool, _ error) {
 	value, next := sql.NullString{String: row.Value, Valid: true}, row.Version+1
 	rows, err := sqlpool.Run(ctx, s.db, func(c sqlpool.Conn) (int64, error) {
 		return c.Exec(ctx, s.table.write, value, next, name, int64(0), next)
@@ -38,7 +38,7 @@ func (s sweptTable) WriteMark(ctx context.Context, name string, row sweep.Row) (
 	return rows == 1, err
 }
 
-func (s sweptTable) Scan(ctx context.Context, kind, after string) (rows []jobhook.ScannedRow, next string, _ error) {
+func (s tableScanner) Scan(ctx context.Context, kind, after string) (rows []jobhook.ScannedRow, next string, _ error) {
 	prefix := kind + "/"
 	page, err := s.table.readPage(ctx, s.db, prefix+after)
 	if err != nil {
@@ -70,7 +70,7 @@ func (s sweptTable) Scan(ctx context.Context, kind, after string) (rows []jobhoo
 	return rows, next, nil
 }
 
-func (s sweptTable) Header(ctx context.Context, id placement.Identity) (string, error) {
+func (s tableScanner) Header(ctx context.Context, id placement.Identity) (string, error) {
 	column, err := s.table.readColumn(ctx, s.db, id.String())
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return "", fmt.Errorf("read %v in %s: %w", id, s.table.name, err)

@@ -7,87 +7,71 @@ import (
 	"slices"
 	"time"
 
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/keywork/sweep"
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/placement"
 )
 
-// This file has a Go member's part in a sweep: it finds the rows that may need an alarm, and wakes their keys. Package
-// sweep has the rest.
+// This file gives the member's host the table of a kind with a State of package sqlstate.
 
-// sweepAfterRestore starts the check of each kind that a restore of berth could have left without alarms.
-func (m *Member) sweepAfterRestore() {
-	for name, k := range m.config.Kinds {
-		table := k.sweptTable()
-		if table == nil {
-			continue
-		}
-		logger := m.client.loggerOrDefault()
-		s := &sweep.Member{
-			Kind: name, Cluster: m.client.servers.ID.Get(), Marks: table,
-			Incarnation: func() placement.Incarnation { return m.State().Incarnation },
-			Available:   m.availableMembers,
-			SweepPage:   func(ctx context.Context, after string) (sweep.Result, error) { return m.sweepPage(ctx, name, after) },
-			Info:        logger.Info, Warn: logger.Warn,
-		}
-		go s.AfterRestore(m.ctx)
-	}
+// stateTable implements [keywork.Table].
+type stateTable struct {
+	sweep.Marks
+	rows jobhook.Scanner
+	m    *Member
+	name string
+	kind Kind
 }
 
-// sweptTable returns nil unless the kind has a State of package sqlstate, and a load can recover an alarm.
-func (k *Kind) sweptTable() jobhook.Swept {
-	if k.state == nil || (!k.hasJobs() && !k.recoversDeadlines()) {
+// newStateTable returns nil unless the kind has a State of package sqlstate, and a load can recover an alarm.
+func (m *Member) newStateTable(name string, k Kind) keywork.Table {
+	if k.state == nil || k.state.scanner() == nil {
 		return nil
 	}
-	return k.state.sweptTable()
+	if !k.hasJobs() && !k.recoversDeadlines() {
+		return nil
+	}
+	return &stateTable{Marks: k.state.scanner(), rows: k.state.scanner(), m: m, name: name, kind: k}
 }
 
 func (k *Kind) recoversDeadlines() bool { return k.Alarm != nil && !k.NoAlarmOnLoad }
 
-func (m *Member) availableMembers(ctx context.Context) (available []placement.Incarnation, _ error) {
-	err := m.client.visitMembers(ctx, func(other *apiv1.Member) {
-		if other.State == apiv1.Member_LIVE && !other.Cordoned {
-			available = append(available, placement.Incarnation(other.Incarnation))
+// IsOpen returns true, because a Go State opens before its member joins.
+func (t *stateTable) IsOpen() bool { return true }
+
+func (t *stateTable) Headers(ctx context.Context, after string) (jobrow.HeaderPage, error) {
+	rows, next, err := t.rows.Scan(ctx, t.name, after)
+	page := jobrow.HeaderPage{Rows: len(rows), Next: next}
+	for _, row := range rows {
+		if row.Header != "" {
+			page.Headers = append(page.Headers, jobrow.StoredHeader{Key: row.Key, Text: row.Header})
 		}
-	})
-	return available, err
-}
-
-// sweepPage sweeps the page of a kind's rows that follows a key, or the first page. It returns
-// [sweep.ErrUnsupported] if the member has no such rows.
-func (m *Member) sweepPage(ctx context.Context, kind, after string) (sweep.Result, error) {
-	k := m.config.Kinds[kind]
-	table := k.sweptTable()
-	if table == nil {
-		return sweep.Result{}, sweep.ErrUnsupported
 	}
-	p := &sweptPage{m: m, name: kind, kind: &k, table: table, after: after, jobsAt: map[string]int64{}}
-	return sweep.WakeAll(ctx, p.scan, p.wake)
+	return page, err
 }
 
-// sweptPage is one call of [Member.sweepPage].
-type sweptPage struct {
-	m     *Member
-	name  string
-	kind  *Kind
-	table jobhook.Swept
-	after string
+func (t *stateTable) Header(ctx context.Context, key string) (string, error) {
+	return t.rows.Header(ctx, placement.Identity{Kind: t.name, Key: key})
+}
 
-	// scan sets these.
+// sweptPage is what a scan has learned for the keys that it has selected.
+type sweptPage struct {
+	*stateTable
 	jobsAt         map[string]int64 // by key, the time of its earliest job or message
 	settlesOnPlace bool
 }
 
-// scan selects each row with a job or a message. Only Kind.Alarm knows the deadlines in a value, so for a kind with that
+// Scan selects each row with a job or a message. Only Kind.Alarm knows the deadlines in a value, so for a kind with that
 // callback it also selects each row with a value.
-func (p *sweptPage) scan(ctx context.Context) (sweep.Page, error) {
-	rows, next, err := p.table.Scan(ctx, p.name, p.after)
+func (t *stateTable) Scan(ctx context.Context, after string) (sweep.Page, error) {
+	rows, next, err := t.rows.Scan(ctx, t.name, after)
 	if err != nil {
 		return sweep.Page{}, err
 	}
-	page := sweep.Page{Rows: len(rows), Next: next}
+	p := &sweptPage{stateTable: t, jobsAt: map[string]int64{}}
+	page := sweep.Page{Rows: len(rows), Next: next, Wake: p.wake}
 	for _, row := range rows {
 		h, err := jobrow.ParseHeader(row.Header)
 		if err == nil && h.HasEntries() {
