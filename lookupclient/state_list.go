@@ -5,20 +5,15 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/placement"
 )
 
 // This file reads the rows of a State directly from the database, without asking their owners.
-
-// sweepConcurrency is how many identities [State.Sweep] activates at a time.
-const sweepConcurrency = 32
 
 // StoredKey is the stored value of one key, with its jobs and pending messages. It is an item of
 // [State.List].
@@ -95,25 +90,23 @@ func (s *State[T]) Sweep(ctx context.Context, client *Client, kind string) (acti
 	if info.Settle == placement.SettleOnPlace {
 		return 0, fmt.Errorf("%w: sweep %s: the kind settles on placement, so send a request to each key of State.List", ErrInvalid, kind)
 	}
-	var placing errgroup.Group
-	placing.SetLimit(sweepConcurrency)
-	var placed atomic.Int64
-	err = s.visitRows(ctx, kind, true, func(row *jobhook.Row[T]) bool {
-		if h, err := jobrow.ParseHeader(row.Header); err == nil && !h.HasEntries() {
-			return true
-		}
-		id := placement.Identity{Kind: kind, Key: row.Key}
-		placing.Go(func() error {
-			if _, _, err := client.Place(ctx, id); err != nil {
-				return fmt.Errorf("sweep %v: %w", id, err)
-			}
-			placed.Add(1)
-			return nil
+	var listErr error
+	keys := func(yield func(string) bool) {
+		listErr = s.visitRows(ctx, kind, true, func(row *jobhook.Row[T]) bool {
+			// A header that cannot be read may have jobs. The key's load will fail too, and so report the row.
+			h, err := jobrow.ParseHeader(row.Header)
+			hasNoWork := err == nil && !h.HasEntries()
+			return hasNoWork || yield(row.Key)
 		})
-		return true
+	}
+	outcome := sweep.WakeRequested(ctx, keys, func(ctx context.Context, key string) error {
+		id := placement.Identity{Kind: kind, Key: key}
+		if _, _, err := client.Place(ctx, id); err != nil {
+			return fmt.Errorf("sweep %v: %w", id, err)
+		}
+		return nil
 	})
-	err = cmp.Or(err, placing.Wait())
-	return int(placed.Load()), err
+	return outcome.Woken, cmp.Or(listErr, outcome.Failure)
 }
 
 // visitRows calls visit for each row of a kind, until visit returns false. With needsHeader, it visits only

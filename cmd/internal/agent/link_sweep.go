@@ -10,13 +10,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
-	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/berth/berth/cmd/internal/agent/link"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -32,8 +31,6 @@ const (
 	// comes from something that does not know visits, and is no success, whatever its status.
 	visitMethod, visitPath, headerVisit = "BERTH-VISIT", "/berth/visit", "Berth-Visit"
 
-	visitsMax     = 16 // the concurrent visits for one call of OpSweep
-	visitTimeout  = 30 * time.Second
 	visitBytesMax = 4 << 10
 )
 
@@ -41,22 +38,16 @@ const (
 // the State that sweeps. A visit fails unless the owner's State has the same table, and at least v's steps
 // and options.
 func (f *frontend) sweep(ctx context.Context, v link.Hello, keys []string) (reply link.Frame) {
-	var mu sync.Mutex
-	var visits errgroup.Group
-	visits.SetLimit(visitsMax)
-	for _, key := range keys {
-		visits.Go(func() error {
-			id := placement.Identity{Kind: v.Kind, Key: key}
-			if err := f.sendVisit(ctx, id, v); err != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				reply.Failures++
-				reply.Failure = fmt.Sprintf("%v: %v", id, err)
-			}
-			return nil
-		})
+	outcome := sweep.WakeRequested(ctx, slices.Values(keys), func(ctx context.Context, key string) error {
+		id := placement.Identity{Kind: v.Kind, Key: key}
+		if err := f.sendVisit(ctx, id, v); err != nil {
+			return fmt.Errorf("%v: %w", id, err)
+		}
+		return nil
+	})
+	if outcome.Failure != nil {
+		reply.Failures, reply.Failure = outcome.Failures, outcome.Failure.Error()
 	}
-	_ = visits.Wait() // one bad row must not keep the others from their visits
 	return reply
 }
 
@@ -65,8 +56,6 @@ func (f *frontend) sendVisit(ctx context.Context, id placement.Identity, v link.
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, visitTimeout)
-	defer cancel()
 	query := url.Values{"kind": {id.Kind}, "key": {id.Key}}
 	req, err := http.NewRequestWithContext(ctx, visitMethod, visitPath+"?"+query.Encode(), bytes.NewReader(body))
 	if err != nil {

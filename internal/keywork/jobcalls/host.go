@@ -223,7 +223,7 @@ func (h *Host) sweep(ctx context.Context, req *apiv1.SweepJobsRequest) (*apiv1.S
 		resp.Woken += uint64(page.Woken)
 		resp.Failures += uint64(page.Failures)
 		if page.Failures > 0 {
-			resp.Failure = plainText(page.Failure)
+			resp.Failure = plainText(page.Failure.Error())
 		}
 		if page.Next == "" {
 			return resp, nil

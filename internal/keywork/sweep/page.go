@@ -11,20 +11,14 @@ package sweep
 import (
 	"context"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/berth/berth/internal/ctxtime"
 )
 
-const (
-	// wakesMax is how many keys a sweep wakes at a time. It is half of the connections that a State uses by default.
-	wakesMax = 8
-	// CallTimeout limits each call of a sweep to the table or the cluster.
-	CallTimeout = 30 * time.Second
-)
+// CallTimeout limits each call of a sweep to the table or the cluster.
+const CallTimeout = 30 * time.Second
 
 // Page is what a sweep has found in some adjacent rows of a kind.
 type Page struct {
@@ -37,9 +31,9 @@ type Page struct {
 
 // Result is the outcome of [WakePage].
 type Result struct {
-	Next                  string // as in [Page]
-	Rows, Woken, Failures int
-	Failure               string // one of the failures
+	Next string // as in [Page]
+	Rows int
+	Outcome
 }
 
 // WakePage wakes each key of the page that scan returns. A key that fails does not keep the others from their
@@ -56,29 +50,14 @@ func WakePage(ctx context.Context, scan func(context.Context) (Page, error)) (Re
 		return Result{}, err
 	}
 
-	result := Result{Next: page.Next, Rows: page.Rows}
-	var mu sync.Mutex
-	var wakes errgroup.Group
-	wakes.SetLimit(wakesMax)
-	for _, key := range page.Keys {
-		wakes.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, CallTimeout)
-			defer cancel()
-			err := page.Wake(ctx, key)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				result.Failures++
-				result.Failure = fmt.Sprintf("key %q: %v", key, err)
-			} else {
-				result.Woken++
-			}
-			return nil
-		})
-	}
-	_ = wakes.Wait() // result has the failures
+	outcome := wakeEach(ctx, slices.Values(page.Keys), wakesMax, func(ctx context.Context, key string) error {
+		if err := page.Wake(ctx, key); err != nil {
+			return fmt.Errorf("key %q: %w", key, err)
+		}
+		return nil
+	})
 	ctxtime.Sleep(ctx, min(time.Since(began), restMax))
-	return result, context.Cause(ctx)
+	return Result{Next: page.Next, Rows: page.Rows, Outcome: outcome}, context.Cause(ctx)
 }
 
 // restMax limits the rest after a page. A page that takes longer has waited for something, such as the expiry of an

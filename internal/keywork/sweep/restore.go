@@ -192,7 +192,7 @@ func (s *sweeper) runRound(ctx context.Context) (failures int, example string, _
 		// Rows may have been added since a span's page was read, so a span can take several pages.
 		isFinished := result.Next == "" || (current.last != "" && result.Next >= current.last)
 		if result.Failures > 0 {
-			failures, example = failures+result.Failures, result.Failure
+			failures, example = failures+result.Failures, result.Failure.Error()
 			failed := span{current.after, result.Next}
 			if isFinished {
 				failed.last = current.last
