@@ -99,10 +99,12 @@ func deliveryAppliesNothing(d *timed) {
 	d.wantWrites(3)
 }
 
-// The earlier owner's copy lacks the delivery record, so it must not report that delivery record as forgotten.
+// The earlier owner's copy lacks the delivery record, so it must not report that record as forgotten.
 func staleReceiver(d *timed) {
 	d.deliver(adding("a", 5)).wantApplied(1)
-	d.under(2).deliver(adding("b", 6)).wantApplied(1)
+	// The next owner is another process, so this State keeps its copy.
+	header := toJSON(rowHeader{Entries: []jobrow.Entry{}, DeliveryRecords: []string{"a", "b"}})
+	d.exec(fmt.Sprintf("UPDATE {table} SET epoch = 2, value = 'j%s\n' WHERE identity = '%s'", header, d.identity))
 	d.post(jobrow.Delivery{IsForget: true, Messages: []jobrow.Entry{adding("b", 6)}}).wantNoneApplied()
 	d.wantDeliveryRecords(0, "a", "b")
 }
