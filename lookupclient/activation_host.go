@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/deadlock"
 	"github.com/berth/berth/placement"
@@ -15,6 +16,8 @@ import (
 type hostingMember interface {
 	// State is [Member.State]. Any goroutine may call it.
 	State() MemberState
+	// workHost returns the host of the member's stored work. Any goroutine may call it.
+	workHost() *keywork.Host
 	// post runs a function on the member's loop, unless the member has stopped. Any goroutine may call it.
 	post(func())
 	// send sends a message to the leader, or drops the message if the member has no stream. Only the member's
@@ -31,7 +34,6 @@ type activationHost struct {
 	ctx    context.Context // canceled when the member begins to stop
 	tasks  *sync.WaitGroup // the goroutines that Member.Close waits for
 
-	jobs      *hostedJobs // nil if no kind has jobs
 	deadlocks *deadlock.Reporter
 
 	cordoned    <-chan struct{} // closed once the cluster has cordoned a member that is leaving

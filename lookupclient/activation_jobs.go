@@ -5,43 +5,85 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/keywork/jobrow"
-	"github.com/berth/berth/internal/keywork/runner"
+	"github.com/berth/berth/placement"
 )
 
-// hostedJobs is what the jobs and messages of all activations of one member share. It is safe for concurrent
-// use.
-type hostedJobs struct {
-	table   *activationTable
-	runner  *runner.Runner
-	canSend bool // a service.Service runs the member, and delivers its messages
+// This file is an activation as the member's [keywork.Host] sees it. member_work.go creates that host.
+
+// jobStopTime returns the longest time that a graceful stop gives to the jobs of any kind with a Go State. It returns
+// zero if no such kind has jobs.
+func (t *activationTable) jobStopTime() (longest time.Duration) {
+	for _, k := range t.kinds {
+		if k.hasJobs() {
+			longest = max(longest, k.jobStopTime())
+		}
+	}
+	return longest
 }
 
-// newHostedJobs returns nil if none of the member's kinds has jobs.
-func newHostedJobs(t *activationTable) *hostedJobs {
-	if !t.host.config.hasJobs() {
+// newQueue returns the queue that starts the jobs and messages of the activation's row, until the activation
+// ends. It returns nil if the activation has no member.
+func (h stateHost) newQueue(row keywork.Row) *keywork.Queue {
+	a := h.a
+	if !a.hasMember() {
 		return nil
 	}
-	deliver := t.host.config.deliver
-	x := &hostedJobs{table: t, canSend: deliver != nil}
-	if !x.canSend {
-		// This member cannot send, but a row that it loads may contain messages that another process has stored.
-		deliver = func(context.Context, jobrow.Delivery) (jobrow.Ack, error) { return jobrow.Ack{}, ErrNoService }
-	}
-	x.runner = runner.NewRunner(runner.Config{Deliver: deliver, Observe: x.observe, TracerProvider: t.host.client.tracerProvider})
-	return x
+	return a.host().workHost().OpenQueue(hostedKey{a}, row)
 }
 
-// observe counts an attempt to run a job or to deliver a message, and logs the attempt if it has failed. Many
+// OpenQueue is newQueue for the agent.
+func (p privateActivation) OpenQueue() *keywork.Queue {
+	return p.a.host().workHost().OpenQueue(hostedKey{p.a}, p.a.jobRow())
+}
+
+// jobRow returns the row of an activation that has started, or nil if its kind has no jobs.
+func (a *Activation) jobRow() keywork.Row {
+	if linked := a.host().config.linked; linked != nil {
+		return linked.rowOf(a)
+	}
+	if a.cell == nil {
+		return nil
+	}
+	return a.cell.jobRow()
+}
+
+// hostedKey implements [keywork.Key].
+type hostedKey struct{ a *Activation }
+
+func (k hostedKey) Placement() (placement.Identity, placement.Epoch) { return k.a.Identity, k.a.Epoch }
+
+// Lifetime avoids Activation.Context, which would turn off the default IdleTimeout. A key whose jobs only wait may
+// become idle.
+func (k hostedKey) Lifetime() context.Context { return privateActivation(k).Lifetime() }
+
+func (k hostedKey) Hold(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error {
+	return privateActivation(k).HoldForAttempt(ctx, isDelivery, work)
+}
+
+func (k hostedKey) Move(wakeAt time.Time) { privateActivation(k).MoveForJob(wakeAt) }
+
+func (k hostedKey) DrainWith(drain func() <-chan struct{}) {
+	limit := k.a.kind.jobStopTime()
+	if linked := k.a.host().config.linked; linked != nil {
+		limit = linked.jobStopTime
+	}
+	privateActivation(k).DrainJobsWith(drain, limit)
+}
+
+func (k hostedKey) BeginDelivery() (end func()) { return privateActivation(k).BeginStoredWork() }
+
+// countAttempt counts an attempt to run a job or to deliver a message, and logs the attempt if it has failed. Many
 // identities can fail for the same reason, so the log gets only an occasional example for each kind and job
 // name.
-func (x *hostedJobs) observe(a runner.Attempt) {
-	x.table.kinds[a.Identity.Kind].metrics.attempted(a)
+func (t *activationTable) countAttempt(a keywork.Attempt) {
+	t.kinds[a.Identity.Kind].metrics.attempted(a)
 	if a.Err == nil {
 		return
 	}
 	message := a.Summary()
-	suppressed, ok := x.table.host.warnings.limiter.AllowCount(warningKey{message: message, kind: a.Identity.Kind, job: a.Name})
+	suppressed, ok := t.host.warnings.limiter.AllowCount(warningKey{message: message, kind: a.Identity.Kind, job: a.Name})
 	if !ok {
 		return
 	}
@@ -54,48 +96,8 @@ func (x *hostedJobs) observe(a runner.Attempt) {
 		attributes = append(attributes, "next", a.Next)
 	}
 	attributes = append(attributes, "error", a.Err, "more", suppressed)
-	go x.table.host.logger().Warn(message, attributes...) // the runner must not wait for a slow logger
+	go t.host.logger().Warn(message, attributes...) // the runner must not wait for a slow logger
 }
-
-// jobRunner returns the runner of all the member's jobs, or nil if no kind has jobs. stopTime is the longest
-// time that a graceful stop gives to the jobs of any kind.
-func (t *activationTable) jobRunner() (_ *runner.Runner, stopTime time.Duration) {
-	if t.host.jobs == nil {
-		return nil, 0
-	}
-	for _, k := range t.kinds {
-		if k.hasJobs() {
-			stopTime = max(stopTime, k.jobStopTime())
-		}
-	}
-	return t.host.jobs.runner, stopTime
-}
-
-// newQueue returns the queue that starts the jobs and messages of the activation's row, until the activation
-// ends. It returns nil if the activation has no member.
-func (h stateHost) newQueue(row runner.Row) *runner.Queue {
-	a := h.a
-	if !a.hasMember() {
-		return nil
-	}
-	queue := a.host().jobs.runner.NewQueue(a.Identity, a.Epoch, hostedKey{row, a})
-	privateActivation{a}.DrainJobsWith(queue.Drain, a.kind.jobStopTime())
-	// Activation.Context would turn off the default IdleTimeout, but a key whose jobs only wait may become idle.
-	context.AfterFunc(a.scope.Context(), queue.Close)
-	return queue
-}
-
-// hostedKey implements [runner.Key]. The State provides the methods for the row, and the activation the others.
-type hostedKey struct {
-	runner.Row
-	a *Activation
-}
-
-func (k hostedKey) Hold(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error {
-	return privateActivation{k.a}.HoldForAttempt(ctx, isDelivery, work)
-}
-
-func (k hostedKey) Move(wakeAt time.Time) { privateActivation{k.a}.MoveForJob(wakeAt) }
 
 // Receive stores a delivery of messages. The caller must be a handler of the activation.
 func (p privateActivation) Receive(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) {
@@ -104,7 +106,7 @@ func (p privateActivation) Receive(ctx context.Context, d jobrow.Delivery) (jobr
 		return jobrow.Ack{}, fmt.Errorf("in the receiver's release, kind %s has no messages", a.Identity.Kind)
 	}
 	defer p.BeginStoredWork()()
-	ack, err := a.cell.receive(ctx, d)
+	ack, err := a.jobRow().Receive(ctx, d)
 	if err == nil && ack.WaitsForReceiver() {
 		a.host().warnings.callbackFailed(jobrow.WaitSummary, a.Identity, fmt.Errorf("from %s: %s", d.From, ack.Failure))
 	}

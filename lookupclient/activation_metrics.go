@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/berth/berth/internal/keywork/runner"
+	"github.com/berth/berth/internal/keywork"
 )
 
 // kindMetrics records the metrics of one kind on one member. A nil *kindMetrics records nothing.
@@ -51,10 +51,10 @@ func (t *activationTable) createMetrics() error {
 			"Duration of handlers, except subscribers. Attributes: member, kind, outcome (ok, error or panic)."),
 		member: attrMember.String(string(t.host.name)),
 	}
-	if t.host.jobs != nil {
+	if t.host.config.hasJobs() {
 		var err error
 		shared.jobs, err = b.meter.Float64Histogram("berth.member.job.duration", metric.WithUnit("s"),
-			metric.WithExplicitBucketBoundaries(runner.DurationBuckets()...),
+			metric.WithExplicitBucketBoundaries(keywork.DurationBuckets()...),
 			metric.WithDescription("Duration of the attempts of jobs, including the write of the result. Attributes: kind, name."))
 		b.err = errors.Join(b.err, err, t.observeBacklogs(b.meter, shared.member))
 	}
@@ -82,7 +82,7 @@ func (t *activationTable) observeBacklogs(meter metric.Meter, member attribute.K
 		return err
 	}
 	callback, err := meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
-		for work, backlog := range t.host.jobs.runner.Backlogs() {
+		for work, backlog := range t.host.workHost().Backlogs() {
 			attributes := withAttributes(member, attrKind.String(work.Kind), attribute.String("name", work.Name))
 			o.ObserveInt64(waiting, int64(backlog.Waiting), attributes)
 			o.ObserveFloat64(oldest, backlog.Oldest.Seconds(), attributes)
@@ -120,7 +120,7 @@ func (k *kindMetrics) stopped(a *Activation) {
 }
 
 // attempted records the end of an attempt of a job or a message.
-func (k *kindMetrics) attempted(a runner.Attempt) {
+func (k *kindMetrics) attempted(a keywork.Attempt) {
 	if k != nil {
 		name, result := attribute.String("name", a.Name), attribute.String("result", string(a.Result))
 		k.attempts.Add(context.Background(), 1, withAttributes(k.kind, name, result))

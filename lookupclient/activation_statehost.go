@@ -66,8 +66,8 @@ func newStateKind(k Kind, host *activationHost) *stateKind {
 		logger:       host.logger,
 		batchSizeMax: k.MaxQueued,
 		queueTimeout: k.QueueTimeout,
-		mayLoadJobs:  host.jobs != nil && k.Alarm != nil, // Join sets up both, if the State has jobs by then
-		canSend:      host.jobs != nil && host.jobs.canSend,
+		mayLoadJobs:  host.config.hasJobs() && k.Alarm != nil, // Join sets up both, if the State has jobs by then
+		canSend:      host.config.hasJobs() && host.config.deliver != nil,
 	}
 }
 

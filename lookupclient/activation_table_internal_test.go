@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/testing/longtest"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/leaderdial"
@@ -118,7 +119,9 @@ func newJoinedTable(t testing.TB, kind Kind) *joinedTable {
 	return j
 }
 
-func (j *joinedTable) State() MemberState     { return MemberState{} }
+func (j *joinedTable) State() MemberState    { return MemberState{} }
+func (*joinedTable) workHost() *keywork.Host { return nil } // its kinds have no jobs
+
 func (j *joinedTable) post(f func())          { j.events <- f }
 func (j *joinedTable) send(*apiv1.FromMember) {}
 

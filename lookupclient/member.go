@@ -97,9 +97,8 @@ type MemberConfig struct {
 	// Now replaces [BootClock] in tests. It returns the time since an arbitrary fixed point.
 	Now func() time.Duration
 
-	deliver    runner.Deliver // nil unless a service.Service runs the member
-	linked     *linkedWork    // nil unless the agent runs the member
-	linkedJobs *linkedJobs    // nil unless the agent runs the member
+	deliver runner.Deliver // nil unless a service.Service runs the member
+	linked  *linkedWork    // nil unless the agent runs the member
 }
 
 func (c *MemberConfig) description() placement.Member {

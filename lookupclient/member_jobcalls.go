@@ -15,29 +15,11 @@ import (
 
 // This file connects the member's stream to package jobcalls, which serves the command berth job.
 
-// linkedJobs is what the agent provides in place of a Go State, because its jobs are in another process.
-type linkedJobs struct {
-	runner *runner.Runner
-	load   func(context.Context, *Activation) error
-}
-
-// SetLinkedJobs makes the member serve the calls of berth job for all its kinds, from the agent's table and runner. load
-// must make that runner know the entries of an activation.
-func (p privateMemberConfig) SetLinkedJobs(
-	runner *runner.Runner, load func(context.Context, *Activation) error,
-) {
-	p.c.linkedJobs = &linkedJobs{runner, load}
-}
-
 // newJobHost returns the host for the member's calls of berth job. It has no kinds if the member has no jobs.
 func (m *Member) newJobHost() *jobcalls.Host {
 	host := &jobcalls.Host{Kinds: slices.Sorted(maps.Keys(m.config.Kinds))}
-	load := func(context.Context, *Activation) error { return nil } // a Go State loads in Kind.Activate
-	if linked := m.config.linkedJobs; linked != nil {
-		host.Table, host.Runner, load = m.work.Tables(), linked.runner, linked.load
-	} else {
-		host.Table = m.work.Tables()
-		host.Runner, _ = m.table.jobRunner()
+	host.Table, host.Runner = m.work.Tables(), m.work.Runner()
+	if m.config.linked == nil {
 		host.Kinds = slices.DeleteFunc(host.Kinds, func(name string) bool {
 			return m.newStateTable(name, m.config.Kinds[name]) == nil
 		})
@@ -49,8 +31,10 @@ func (m *Member) newJobHost() *jobcalls.Host {
 		var isStopping bool
 		err := m.Subscribe(ctx, id, epoch, func(subscribed context.Context, a *Activation) error {
 			defer func() { isStopping = subscribed.Err() != nil && ctx.Err() == nil }()
-			if err := load(subscribed, a); err != nil {
-				return err
+			if row := a.jobRow(); row != nil {
+				if err := row.Load(subscribed); err != nil {
+					return err
+				}
 			}
 			return work(subscribed)
 		})

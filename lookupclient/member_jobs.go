@@ -8,8 +8,7 @@ import (
 )
 
 // This file has the member's part in jobs and messages: the settings that package service provides, and the wait
-// for running jobs during Leave. activation_jobs.go has the runner that the member's activations share, and
-// activation_jobs_stop.go the other stops.
+// for running jobs during Leave. activation_jobs_stop.go has the other stops.
 
 type memberConfigView = private.View[privateMemberConfig]
 
@@ -61,12 +60,12 @@ type jobDrain struct {
 // owner only after the key's jobs had finished.
 func (l *memberLoop) awaitsJobs(now time.Time) bool {
 	g, d := l.linger, &l.linger.jobs
-	runner, stopTime := l.table.jobRunner()
-	if runner == nil || d.hasEnded {
+	stopTime := l.table.jobStopTime()
+	if stopTime == 0 || d.hasEnded {
 		return false
 	}
 	if d.until.IsZero() {
-		d.until, d.idle = now.Add(stopTime), runner.Drain()
+		d.until, d.idle = now.Add(stopTime), l.m.work.Drain()
 	}
 	select {
 	case <-d.idle:

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/berth/berth/internal/keywork"
+	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
@@ -17,12 +19,17 @@ import (
 // linkedWork is what the agent provides in place of Go States, because its States are in another process.
 type linkedWork struct {
 	config keywork.Config
+	rowOf  func(*Activation) keywork.Row
+	// jobStopTime is how long the graceful stop of one key waits for its running jobs.
+	jobStopTime time.Duration
 }
 
 // SetLinkedWork makes the member's host use the agent's States. The caller must then call [keywork.Host.CheckTables]
 // and [keywork.Host.SweepAfterRestore] after the join, because only the agent knows when its service stops.
-func (p privateMemberConfig) SetLinkedWork(config keywork.Config) {
-	p.c.linked = &linkedWork{config}
+func (p privateMemberConfig) SetLinkedWork(
+	config keywork.Config, rowOf func(*Activation) keywork.Row, jobStopTime time.Duration,
+) {
+	p.c.linked = &linkedWork{config, rowOf, jobStopTime}
 }
 
 // newWorkHost returns the host of a member that has yet to join, and adds what the host needs to the member's
@@ -49,11 +56,19 @@ func (m *Member) newWorkHost() *keywork.Host {
 	return host
 }
 
+func (m *Member) workHost() *keywork.Host { return m.work }
+
 // describeStates returns the host's configuration for the member's Go States.
 func (m *Member) describeStates() keywork.Config {
 	config := keywork.Config{
-		Kinds: map[string]keywork.Kind{},
-		Log:   m.client.loggerOrDefault,
+		Kinds:          map[string]keywork.Kind{},
+		Log:            m.client.loggerOrDefault,
+		Deliver:        m.config.deliver,
+		Observe:        func(a keywork.Attempt) { m.table.countAttempt(a) },
+		TracerProvider: m.client.tracerProvider,
+	}
+	if config.Deliver == nil {
+		config.Deliver = func(context.Context, jobrow.Delivery) (jobrow.Ack, error) { return jobrow.Ack{}, ErrNoService }
 	}
 	for name, k := range m.config.Kinds {
 		if k.state != nil {
@@ -123,7 +138,7 @@ func (w workMember) LiveMembers(ctx context.Context) (live []*apiv1.Member, _ er
 func (w workMember) WithRow(
 	ctx context.Context, id placement.Identity, epoch placement.Epoch, work func(context.Context, keywork.Row) error,
 ) error {
-	return w.m.Subscribe(ctx, id, epoch, func(ctx context.Context, a *Activation) error { return work(ctx, nil) })
+	return w.m.Subscribe(ctx, id, epoch, func(ctx context.Context, a *Activation) error { return work(ctx, a.jobRow()) })
 }
 
 func (workMember) IsGone(err error) bool { return errors.Is(err, ErrGone) }

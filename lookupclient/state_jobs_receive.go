@@ -15,16 +15,16 @@ import (
 // errNothingApplied ends the change of a delivery that needs no write.
 var errNothingApplied = errors.New("the delivery has applied no message")
 
-// receive stores the changes and the receipts of a delivery, as one change of a batch. The ack is valid only
-// if the error is nil.
+// Receive implements [keywork.Row]. It stores the changes and the records of a delivery, as one change of a batch.
+// The caller must be a handler of the activation.
 //
 // A delivery that applies nothing writes nothing, so its ack may come from an owner that has been replaced.
 // docs/internals/jobs.md explains why that is safe.
-func (c *stateCell[T]) receive(ctx context.Context, d jobrow.Delivery) (ack jobrow.Ack, err error) {
-	_, err = c.state.batch(ctx, c.activation, func(v *T, h *jobrow.Header) (*jobrow.Header, error) {
+func (j *keyJobs[T]) Receive(ctx context.Context, d jobrow.Delivery) (ack jobrow.Ack, err error) {
+	_, err = j.cell.state.batch(ctx, j.cell.activation, func(v *T, h *jobrow.Header) (*jobrow.Header, error) {
 		isChanged := d.IsForget
 		h, ack = h.Receive(d, func(h *jobrow.Header, message jobrow.Entry) (*jobrow.Header, error) {
-			after, next, err := c.jobs.applyMessage(*v, h, d, message)
+			after, next, err := j.applyMessage(*v, h, d, message)
 			if err == nil {
 				*v, isChanged = after, true
 			}
@@ -32,7 +32,7 @@ func (c *stateCell[T]) receive(ctx context.Context, d jobrow.Delivery) (ack jobr
 		})
 		// A load can show a receipt whose write has failed because no standby has confirmed it. A successful
 		// write makes that receipt durable.
-		confirmsLoadedReceipt := ack.Applied > 0 && !c.jobs.isWritten
+		confirmsLoadedReceipt := ack.Applied > 0 && !j.isWritten
 		if !isChanged && !confirmsLoadedReceipt {
 			return nil, errNothingApplied
 		}

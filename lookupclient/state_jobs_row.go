@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/keywork/jobrow"
-	"github.com/berth/berth/internal/keywork/runner"
 	"github.com/berth/berth/lookupclient/internal/gate"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 )
@@ -25,12 +25,12 @@ import (
 //
 // The cluster has a limited number of alarms, so a key without entries gives its alarm up: see giveUpAlarm.
 
-// keyJobs is the part of a stateCell that only a State with jobs has. It implements [runner.Row].
+// keyJobs is the part of a stateCell that only a State with jobs has. It implements [keywork.Row].
 type keyJobs[T any] struct {
 	cell    *stateCell[T]
 	binding *jobhook.Binding // the row that has the header
 	stored  atomic.Pointer[jobrow.Header]
-	queue   *runner.Queue // nil until there is an entry; the load or a write sets it, before any job runs
+	queue   *keywork.Queue // nil until there is an entry; the load or a write sets it, before any job runs
 
 	isWritten bool // a write of this activation has succeeded; only changes and writes use it
 }
@@ -121,15 +121,28 @@ func (c *stateCell[T]) jobsAlarm() (time.Time, error) {
 	return jobrow.AlarmTime(h.EarliestMs()), nil
 }
 
-// HasJob implements [runner.Row].
+func (c *stateCell[T]) jobRow() keywork.Row {
+	if c.jobs == nil {
+		return nil
+	}
+	return c.jobs
+}
+
+// Load implements [keywork.Row]. It has nothing to do, because the activation has begun with a load.
+func (j *keyJobs[T]) Load(context.Context) error { return nil }
+
+// Enter implements [keywork.Row]. It has nothing to do, because the activation itself knows whether it is in use.
+func (j *keyJobs[T]) Enter(bool) (leave func()) { return func() {} }
+
+// HasJob implements [keywork.Row].
 func (j *keyJobs[T]) HasJob(name string) bool { return j.cell.state.handlers.job(name) != nil }
 
-// Policy implements [runner.Row].
+// Policy implements [keywork.Row].
 func (j *keyJobs[T]) Policy(_ context.Context, name string) (jobrow.Policy, error) {
 	return j.cell.state.handlers.job(name).policy, nil
 }
 
-// Amend implements [runner.Row].
+// Amend implements [keywork.Row].
 func (j *keyJobs[T]) Amend(ctx context.Context, amendments []jobrow.Amendment) error {
 	_, err := j.store(ctx, func(_ *T, h *jobrow.Header) (*jobrow.Header, error) { return h.Amended(amendments), nil })
 	return err

@@ -17,7 +17,7 @@ import (
 
 var errJobNoReturn = errors.New("the job's handler has ended its goroutine")
 
-// Run implements [runner.Row].
+// Run implements [keywork.Row].
 func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err error) {
 	ctx, end := context.WithCancelCause(ctx)
 	// The handler may leave a goroutine behind, which must not change the value after this attempt.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/lookupclient/internal/jobhook"
 )
 
@@ -40,8 +40,8 @@ type anyStateCell interface {
 	current() any
 	// jobsAlarm returns the time of the alarm that the stored jobs and messages need, or the zero time.
 	jobsAlarm() (time.Time, error)
-	// receive stores a delivery of messages, in a handler of the activation.
-	receive(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error)
+	// jobRow returns nil unless the State has jobs or messages.
+	jobRow() keywork.Row
 }
 
 // stateKind is what the activations of one kind with a State share on one member. It is safe for concurrent use.

@@ -1,10 +1,14 @@
 package keywork
 
 import (
+	"context"
 	"log/slog"
 	"maps"
 	"slices"
 
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/berth/berth/internal/keywork/runner"
 	"github.com/berth/berth/placement"
 )
 
@@ -16,6 +20,12 @@ type Config struct {
 	Kinds map[string]Kind
 	// Log returns the logger for what an operator must see.
 	Log func() *slog.Logger
+	// Deliver passes a delivery to the owner of its receiver.
+	Deliver runner.Deliver
+	// Observe counts an attempt in the process's metrics. It must not block.
+	Observe func(Attempt)
+	// TracerProvider receives the spans of the attempts. It may be nil.
+	TracerProvider trace.TracerProvider
 }
 
 // Kind describes the storage of one kind. The zero value is a kind that stores nothing.
@@ -30,13 +40,19 @@ type Kind struct {
 type Host struct {
 	member Member
 	config Config
+	runner *runner.Runner
 	tables tableCheck
+
+	drainEnded context.Context // done once EndDrain is called
+	endDrain   func()
 }
 
 // NewHost returns the host of a member that has yet to join. It calls no method of the member.
 func NewHost(member Member, config Config) *Host {
 	h := &Host{member: member, config: config}
 	h.tables.done = make(chan struct{})
+	h.drainEnded, h.endDrain = context.WithCancel(context.Background())
+	h.runner = runner.NewRunner(runner.Config{Deliver: config.Deliver, Observe: config.Observe, TracerProvider: config.TracerProvider})
 	return h
 }
 

@@ -7,16 +7,17 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/cmd/internal/agent/keys"
 	"github.com/berth/berth/cmd/internal/agent/link"
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/keywork/jobrow"
-	"github.com/berth/berth/internal/keywork/runner"
 	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
 
-// This file runs the jobs of a service in Node.js or Python. Package jobs decides when a job runs. The
-// service's State stores the jobs and calls their handlers, and the agent reaches that State over a link.
+// This file gives the member's host the rows of a service in Node.js or Python. The service's State stores the
+// jobs and calls their handlers, and the agent reaches that State over a link.
 // docs/internals/jobs.md has the design.
 
 // amendTimeout limits the wait for a State to store an amendment. Without it, a write that hangs would keep
@@ -26,38 +27,23 @@ const amendTimeout = 30 * time.Second
 var (
 	errNoJobs = errors.New("the service has no State with jobs or messages for this kind: " +
 		"deploy a release that has one, or remove the kind's --route")
+	errNoAck        = errors.New("the State's reply has no ack")
 	errAmendTimeout = errors.New("the State has not stored the attempt within " + amendTimeout.String())
 )
 
-// jobQueues has a [runner.Queue] for each activation whose State has reported a job or a message. It is safe
-// for concurrent use.
+// jobQueues has a queue for each activation whose State has reported a job or a message. It is safe for
+// concurrent use.
 type jobQueues struct {
-	run    *run
-	runner *runner.Runner
-	// overdue is done once the stop of the run has waited for the jobs. No key's stop then waits a second time.
-	overdue    context.Context
-	setOverdue context.CancelFunc
+	keys *keys.Table
 
 	mu     sync.Mutex
-	queues map[*lookupclient.Activation]*runner.Queue
-}
-
-func newJobQueues(r *run) *jobQueues {
-	shared := runner.NewRunner(runner.Config{
-		Deliver:        r.deliver,
-		Observe:        r.report.jobAttempt,
-		TracerProvider: r.report.jobs.tracerProvider,
-	})
-	r.report.jobs.runner.Store(shared)
-	j := &jobQueues{run: r, runner: shared, queues: map[*lookupclient.Activation]*runner.Queue{}}
-	j.overdue, j.setOverdue = context.WithCancel(context.Background())
-	return j
+	queues map[*lookupclient.Activation]*keywork.Queue
 }
 
 // report handles [link.OpStored], with which a State reports a load or a write. If the activation with that
 // epoch has already ended, the report is ignored: the key's alarm makes the next owner load the same entries.
 func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report *jobrow.Report) {
-	a := j.run.keys.Find(id, epoch)
+	a := j.keys.Find(id, epoch)
 	if a == nil || report == nil {
 		return
 	}
@@ -70,21 +56,18 @@ func (j *jobQueues) report(id placement.Identity, epoch placement.Epoch, report 
 	// The runner may deliver a message before its stored time, so a sweep must not release the key after its visit.
 	isMessage := func(e jobrow.Entry) bool { return e.IsMessage() }
 	if report.IsWhole && slices.ContainsFunc(report.Put, isMessage) {
-		j.run.keys.ObserveAlarm(a)
+		j.keys.ObserveAlarm(a)
 	}
 	if q != nil {
 		q.Report(*report)
 	}
 }
 
-// open creates the queue of an activation, and removes it when the activation ends. The caller holds mu.
-func (j *jobQueues) open(a *lookupclient.Activation) *runner.Queue {
-	q := j.runner.NewQueue(a.Identity, a.Epoch, linkedKey{j.run, a})
+// open creates the queue of an activation, and forgets the queue when the activation ends. The caller holds mu.
+func (j *jobQueues) open(a *lookupclient.Activation) *keywork.Queue {
+	q := private.Of(a).OpenQueue()
 	j.queues[a] = q
-	drain := func() <-chan struct{} { return j.drain(q) }
-	private.Of(a).DrainJobsWith(drain, j.run.plan.Serve)
 	context.AfterFunc(a.Context(), func() {
-		q.Close()
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		delete(j.queues, a)
@@ -92,70 +75,70 @@ func (j *jobQueues) open(a *lookupclient.Activation) *runner.Queue {
 	return q
 }
 
-// drain begins the graceful stop of one key, and returns the channel for which that stop waits.
-func (j *jobQueues) drain(q *runner.Queue) <-chan struct{} {
-	finished := q.Drain()
-	if j.overdue.Err() != nil {
-		return j.overdue.Done()
-	}
-	return finished
-}
-
-// linkedKey implements [runner.Key] for one activation, with calls over the link to the State of its kind.
-type linkedKey struct {
-	run        *run
+// linkedRow implements [keywork.Row] for one activation, with calls over the link to the State of its kind.
+type linkedRow struct {
+	links      *link.Server
+	keys       *keys.Table
 	activation *lookupclient.Activation
 }
 
-func (k linkedKey) Hold(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error {
-	r, a := k.run, k.activation
-	select {
-	// An alarm can activate a key before the agent has compared the service's tables with those of the others.
-	case <-r.joined:
-	case <-a.Stopping():
-		return errKeyStops
+// Enter tells the agent's own table of keys. That table releases the keys that are not in use, and finds the
+// activation for the calls that the State makes meanwhile.
+func (k linkedRow) Enter(isUse bool) (leave func()) {
+	id := k.activation.Identity
+	leave = func() {}
+	if isUse {
+		k.keys.Enter(id)
+		leave = func() { k.keys.Leave(id) }
 	}
-	return private.Of(a).HoldForAttempt(ctx, isDelivery, func(ctx context.Context) error {
-		// The agent's own table of keys also releases keys that are not in use, so a job must count there too. A
-		// delivery does not count, or a sender whose receiver finds no room would never make that room.
-		if !isDelivery {
-			r.keys.Enter(a.Identity)
-			defer r.keys.Leave(a.Identity)
-		}
-		r.keys.ObserveAlarm(a)
-		return work(ctx)
-	})
+	k.keys.ObserveAlarm(k.activation)
+	return leave
 }
 
-func (k linkedKey) HasJob(name string) bool {
-	return k.run.links.HasJob(k.activation.Identity.Kind, name)
+// Load makes the State load the key and report its entries. Behind the agent, an activation alone loads nothing.
+func (k linkedRow) Load(ctx context.Context) error {
+	_, err := k.call(ctx, link.Frame{Op: link.OpVisit})
+	return err
 }
 
-func (k linkedKey) Policy(ctx context.Context, name string) (jobrow.Policy, error) {
-	policy, err := k.run.links.PolicyOf(ctx, k.activation.Identity.Kind, name)
+func (k linkedRow) Receive(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) {
+	reply, err := k.call(ctx, link.Frame{Op: link.OpReceive, Delivery: &d})
+	switch {
+	case err != nil:
+		return jobrow.Ack{}, err
+	case reply.Ack == nil:
+		return jobrow.Ack{}, errNoAck
+	}
+	return *reply.Ack, nil
+}
+
+func (k linkedRow) HasJob(name string) bool {
+	return k.links.HasJob(k.activation.Identity.Kind, name)
+}
+
+func (k linkedRow) Policy(ctx context.Context, name string) (jobrow.Policy, error) {
+	policy, err := k.links.PolicyOf(ctx, k.activation.Identity.Kind, name)
 	return policy, explainNoState(err)
 }
 
-func (k linkedKey) Run(ctx context.Context, token string, attempt int) error {
+func (k linkedRow) Run(ctx context.Context, token string, attempt int) error {
 	call := link.Frame{Op: link.OpRun, Token: token, Attempt: attempt, TraceParent: jobrow.TraceParent(ctx)}
-	_, err := callJobs(ctx, k.run.links, k.activation, call)
+	_, err := k.call(ctx, call)
 	return err
 }
 
-func (k linkedKey) Amend(ctx context.Context, amendments []jobrow.Amendment) error {
+func (k linkedRow) Amend(ctx context.Context, amendments []jobrow.Amendment) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, amendTimeout, errAmendTimeout)
 	defer cancel()
-	_, err := callJobs(ctx, k.run.links, k.activation, link.Frame{Op: link.OpAmend, Amendments: amendments})
+	_, err := k.call(ctx, link.Frame{Op: link.OpAmend, Amendments: amendments})
 	return err
 }
 
-func (k linkedKey) Move(wakeAt time.Time) { private.Of(k.activation).MoveForJob(wakeAt) }
-
-// callJobs sends a call for an activation to the State that handles the jobs of its kind, and returns the
-// reply.
-func callJobs(ctx context.Context, links *link.Server, a *lookupclient.Activation, call link.Frame) (link.Frame, error) {
+// call sends a call for the activation to the State that handles the jobs of its kind, and returns the reply.
+func (k linkedRow) call(ctx context.Context, call link.Frame) (link.Frame, error) {
+	a := k.activation
 	call.Key, call.Epoch = a.Identity.Key, a.Epoch
-	reply, err := links.CallJobs(ctx, a.Identity.Kind, call)
+	reply, err := k.links.CallJobs(ctx, a.Identity.Kind, call)
 	return reply, explainNoState(err)
 }
 

@@ -2,12 +2,10 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 
-	"github.com/berth/berth/cmd/internal/agent/link"
 	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/internal/private"
@@ -73,25 +71,15 @@ func (f *frontend) serveDelivery(w http.ResponseWriter, req *http.Request, forPe
 	})
 }
 
-var errNoAck = errors.New("the State's reply has no ack")
-
 // receive passes a delivery to the State of its receiver, and returns the ack once the State has stored the
 // delivery.
 func (f *frontend) receive(ctx context.Context, a *lookupclient.Activation, d jobrow.Delivery) (jobrow.Ack, error) {
-	f.keys.Enter(a.Identity)
-	defer f.keys.Leave(a.Identity)
+	row := linkedRow{f.links.Load(), f.keys, a}
+	defer row.Enter(true)()
 	defer private.Of(a).BeginStoredWork()()
-	// While it handles the delivery, the State may call the agent for this key. ObserveAlarm lets that call
-	// find the activation.
-	f.keys.ObserveAlarm(a)
-	reply, err := callJobs(ctx, f.links.Load(), a, link.Frame{Op: link.OpReceive, Delivery: &d})
-	switch {
-	case err != nil:
-		return jobrow.Ack{}, err
-	case reply.Ack == nil:
-		return jobrow.Ack{}, errNoAck
-	case reply.Ack.WaitsForReceiver():
-		f.report.warn(jobrow.WaitSummary, "identity", d.To, "from", d.From, "error", reply.Ack.Failure)
+	ack, err := row.Receive(ctx, d)
+	if ack.WaitsForReceiver() {
+		f.report.warn(jobrow.WaitSummary, "identity", d.To, "from", d.From, "error", ack.Failure)
 	}
-	return *reply.Ack, nil
+	return ack, err
 }

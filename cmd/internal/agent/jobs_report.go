@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/berth/berth/internal/keywork/runner"
+	"github.com/berth/berth/internal/keywork"
 )
 
 // This file measures and logs the attempts of jobs and messages, and measures their backlog.
@@ -23,22 +23,22 @@ type jobMetrics struct {
 	seconds         *prometheus.HistogramVec
 	waiting, oldest *prometheus.Desc
 
-	runner         atomic.Pointer[runner.Runner] // of the latest run
-	tracerProvider trace.TracerProvider          // may be nil
+	host           atomic.Pointer[keywork.Host] // of the latest run
+	tracerProvider trace.TracerProvider         // may be nil
 
 	mu    sync.Mutex
-	names map[runner.Work]bool
+	names map[keywork.Work]bool
 }
 
 func newJobMetrics(registry *prometheus.Registry) *jobMetrics {
-	m := &jobMetrics{names: map[runner.Work]bool{}}
+	m := &jobMetrics{names: map[keywork.Work]bool{}}
 	// The job's name is in the label "name", because Prometheus itself sets the label "job".
 	m.attempts = counters("berth_agent_job_attempts_total",
 		"Attempts of jobs and messages, by result: done, aborted, failed, waiting or stuck.", "kind", "name", "result")
 	m.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "berth_agent_job_duration_seconds",
 		Help:    "Duration of the attempts of jobs, including the write of the result.",
-		Buckets: runner.DurationBuckets(),
+		Buckets: keywork.DurationBuckets(),
 	}, []string{"kind", "name"})
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, labels, nil)
@@ -69,15 +69,15 @@ func (m *jobMetrics) Collect(metrics chan<- prometheus.Metric) {
 }
 
 // backlogsByLabel returns the backlog for each value of the labels. A name whose entries have all finished has zero.
-func (m *jobMetrics) backlogsByLabel() map[runner.Work]runner.Backlog {
-	backlogs := map[runner.Work]runner.Backlog{}
+func (m *jobMetrics) backlogsByLabel() map[keywork.Work]keywork.Backlog {
+	backlogs := map[keywork.Work]keywork.Backlog{}
 	m.mu.Lock()
 	for work := range m.names {
-		backlogs[work] = runner.Backlog{}
+		backlogs[work] = keywork.Backlog{}
 	}
 	m.mu.Unlock()
-	if runner := m.runner.Load(); runner != nil {
-		for work, backlog := range runner.Backlogs() {
+	if host := m.host.Load(); host != nil {
+		for work, backlog := range host.Backlogs() {
 			work.Name = m.labelFor(work.Kind, work.Name)
 			backlogs[work] = backlogs[work].Add(backlog)
 		}
@@ -89,7 +89,7 @@ func (m *jobMetrics) backlogsByLabel() map[runner.Work]runner.Backlog {
 func (m *jobMetrics) labelFor(kind, name string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	pair := runner.Work{Kind: kind, Name: name}
+	pair := keywork.Work{Kind: kind, Name: name}
 	if !m.names[pair] && len(m.names) >= jobNamesMax {
 		return otherJobName
 	}
@@ -97,8 +97,8 @@ func (m *jobMetrics) labelFor(kind, name string) string {
 	return name
 }
 
-// jobAttempt implements [runner.Config.Observe]. It counts an attempt, and logs the attempt if it has failed.
-func (r *reporter) jobAttempt(a runner.Attempt) {
+// jobAttempt implements [keywork.Config.Observe]. It counts an attempt, and logs the attempt if it has failed.
+func (r *reporter) jobAttempt(a keywork.Attempt) {
 	kind := a.Identity.Kind
 	label := r.jobs.labelFor(kind, a.Name)
 	r.jobs.attempts.WithLabelValues(kind, label, string(a.Result)).Inc()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/agent/link"
 	"github.com/berth/berth/internal/ctxtime"
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -33,7 +34,7 @@ var errDeadlineTimeout = errors.New("onDeadline has not finished in time, and wa
 // startLinks begins to accept the links of the service's States, and connects them to this run.
 func (r *run) startLinks(links *link.Server) {
 	r.links = links
-	r.jobs = newJobQueues(r)
+	r.jobs = &jobQueues{keys: r.keys, queues: map[*lookupclient.Activation]*keywork.Queue{}}
 	r.front.links.Store(links)
 	links.Start(link.Config{
 		Handle: r.handleLinkCall, CheckTable: r.checkTable, Warn: r.report.warn,

@@ -56,8 +56,8 @@ func (r *run) mayCordon() bool { return r.keys.Counts().Creations == 0 }
 // A key with a waiting job moves to another agent, but only behind the cordon. A request that may create a key
 // delays the cordon, so finishJobs tries again after each change.
 func (r *run) finishJobs(by time.Duration) {
-	defer r.jobs.setOverdue()
-	idle, timeout := r.jobs.runner.Drain(), time.After(r.until(by))
+	defer r.work.EndDrain()
+	idle, timeout := r.work.Drain(), time.After(r.until(by))
 	for {
 		r.cordon()
 		select {

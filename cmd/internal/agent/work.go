@@ -15,8 +15,11 @@ import (
 // workConfig returns the configuration of the host. tableIDs has the IDs of the open tables, by kind.
 func (r *run) workConfig(tableIDs map[string]string) keywork.Config {
 	config := keywork.Config{
-		Kinds: map[string]keywork.Kind{},
-		Log:   func() *slog.Logger { return r.report.log },
+		Kinds:          map[string]keywork.Kind{},
+		Log:            func() *slog.Logger { return r.report.log },
+		Deliver:        r.deliver,
+		Observe:        r.report.jobAttempt,
+		TracerProvider: r.report.jobs.tracerProvider,
 	}
 	for _, kind := range r.table.Kinds {
 		table := linkedTable{link.Rows{Server: r.links, Kind: kind}, r.front}

@@ -8,11 +8,6 @@ import (
 
 // This file measures the work that is due, for the metrics.
 
-// DurationBuckets returns the upper bounds of a histogram of [Attempt.Took], in seconds.
-func DurationBuckets() []float64 {
-	return []float64{.005, .025, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 150, 600, 3600}
-}
-
 // Work identifies the jobs and messages of one kind and name. The kind of a message is its sender's.
 type Work struct{ Kind, Name string }
 
