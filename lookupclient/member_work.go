@@ -119,6 +119,15 @@ func (m *Member) startStoredWork(ctx context.Context) error {
 	return fmt.Errorf("join: %w", err)
 }
 
+// handleJobCall serves a call off the loop, so that no keepalive waits for the database. The leader limits the open calls.
+func (l *memberLoop) handleJobCall(call *apiv1.JobCall) {
+	stream := l.stream // the call's ID means nothing on a later one
+	l.m.tasks.Go(func() {
+		reply := l.m.work.ServeCall(l.m.ctx, call)
+		stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_JobReply{JobReply: reply}})
+	})
+}
+
 // workMember implements [keywork.Member].
 type workMember struct{ m *Member }
 

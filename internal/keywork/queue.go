@@ -73,6 +73,3 @@ func (h *Host) Drain() <-chan struct{} { return h.runner.Drain() }
 
 // EndDrain records that the caller of [Host.Drain] has stopped waiting. The stop of a key then aborts its jobs at once.
 func (h *Host) EndDrain() { h.endDrain() }
-
-// Runner returns the runner for the command berth job.
-func (h *Host) Runner() *runner.Runner { return h.runner }

@@ -61,13 +61,13 @@ type listing struct {
 	at    position // of the last item or the last complete row
 }
 
-func (h *Host) list(ctx context.Context, req *apiv1.ListJobsRequest) (*apiv1.ListJobsResponse, error) {
+func (s *Server) list(ctx context.Context, req *apiv1.ListJobsRequest) (*apiv1.ListJobsResponse, error) {
 	at, err := parsePosition(req.PageToken)
 	if err != nil {
 		return nil, err
 	}
 	l := &listing{req: req, now: time.Now(), page: &apiv1.ListJobsResponse{}, at: at}
-	isComplete, err := l.read(ctx, h.Table)
+	isComplete, err := l.read(ctx, s.Table)
 	if !isComplete {
 		l.page.NextPageToken = l.at.String()
 	}

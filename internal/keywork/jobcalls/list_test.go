@@ -59,7 +59,7 @@ func TestList_Pages(t *testing.T) {
 			for isFirst := true; isFirst || filter.PageToken != ""; isFirst = false {
 				began := time.Now()
 				call := &apiv1.JobCall{Timeout: durationpb.New(time.Minute), Request: &apiv1.JobCall_List{List: filter}}
-				reply := (&Host{Table: table}).Serve(t.Context(), call)
+				reply := (&Server{Table: table}).Serve(t.Context(), call)
 				page := reply.GetList()
 				if _, err := protojson.Marshal(reply); err != nil || page == nil {
 					t.Fatalf("got the error %v for the reply %.200v", err, reply)

@@ -1,5 +1,5 @@
 // Package jobcalls is a member's side of the command berth job. The leader passes each call over the member's stream, and
-// this package serves it from the application's table or from the runner. A Go member and the agent both use it.
+// this package serves it from the application's table or from the runner.
 // docs/internals/jobs.md has the design.
 //
 // Whatever a row contains, a reply is small and is valid UTF-8. gRPC ends a stream on which it cannot encode a message,
@@ -31,7 +31,7 @@ const (
 var (
 	// ErrUnsupported marks the error of a [Table] that lacks a call. The leader then reports UNSUPPORTED_VERSION.
 	ErrUnsupported = errors.New("takes no calls of berth job for this kind")
-	// ErrKeyStopped is the error of [Host.WithKey] if the activation has begun to stop. The leader then places the
+	// ErrKeyStopped is the error of [Server.WithKey] if the activation has begun to stop. The leader then places the
 	// key again.
 	ErrKeyStopped = errors.New("the key has stopped")
 )
@@ -46,31 +46,16 @@ type Table interface {
 	SweepPage(ctx context.Context, kind, after string) (sweep.Result, error)
 }
 
-// Host serves the calls for one member. It is safe for concurrent use.
-type Host struct {
-	// Kinds is the member's job_kinds.
-	Kinds []string
-	Table Table
-	// Runner is nil if the kinds have only deadlines.
+// Server serves the calls for one member. It is safe for concurrent use.
+type Server struct {
+	Table  Table
 	Runner *runner.Runner
 	// WithKey calls work while a key is active under an epoch, and the runner knows the key's entries.
 	WithKey func(ctx context.Context, id placement.Identity, epoch placement.Epoch, work func(context.Context) error) error
 }
 
-// StuckCounts returns the field stuck_jobs of a keepalive.
-func (h *Host) StuckCounts() map[string]uint32 {
-	if h.Runner == nil {
-		return nil
-	}
-	counts := map[string]uint32{}
-	for kind, n := range h.Runner.StuckCounts() {
-		counts[kind] = uint32(n)
-	}
-	return counts
-}
-
 // Serve returns the reply to a call, within the call's timeout.
-func (h *Host) Serve(ctx context.Context, call *apiv1.JobCall) *apiv1.JobReply {
+func (s *Server) Serve(ctx context.Context, call *apiv1.JobCall) *apiv1.JobReply {
 	// The member gives up a little before the leader, so that the operator learns what has taken so long.
 	ctx, cancel := context.WithTimeout(ctx, call.Timeout.AsDuration()*9/10)
 	defer cancel()
@@ -80,25 +65,23 @@ func (h *Host) Serve(ctx context.Context, call *apiv1.JobCall) *apiv1.JobReply {
 	case *apiv1.JobCall_List:
 		response := &apiv1.JobReply_List{}
 		reply.Response = response
-		response.List, err = h.list(ctx, r.List)
+		response.List, err = s.list(ctx, r.List)
 	case *apiv1.JobCall_Retry:
 		response := &apiv1.JobReply_Retry{}
 		reply.Response = response
 		requested := time.Now().Add(-call.Age.AsDuration())
-		response.Retry, err = h.retry(ctx, r.Retry, epoch, requested)
+		response.Retry, err = s.retry(ctx, r.Retry, epoch, requested)
 	case *apiv1.JobCall_Drop:
 		reply.Response = &apiv1.JobReply_Drop{Drop: &apiv1.DropJobResponse{}}
-		err = h.drop(ctx, r.Drop, epoch)
+		err = s.drop(ctx, r.Drop, epoch)
 	case *apiv1.JobCall_Sweep:
 		response := &apiv1.JobReply_Sweep{}
 		reply.Response = response
-		response.Sweep, err = h.sweep(ctx, r.Sweep)
+		response.Sweep, err = s.sweep(ctx, r.Sweep)
 	case *apiv1.JobCall_Inspect:
-		reply.Response = &apiv1.JobReply_Inspect{Inspect: h.inspect(r.Inspect.GetJobs())}
+		reply.Response = &apiv1.JobReply_Inspect{Inspect: s.inspect(r.Inspect.GetJobs())}
 	case *apiv1.JobCall_Repaired:
-		if h.Runner != nil {
-			h.Runner.ForgetStuck(identityOf(r.Repaired), epoch)
-		}
+		s.Runner.ForgetStuck(identityOf(r.Repaired), epoch)
 	default:
 		err = ErrUnsupported
 	}
@@ -140,19 +123,12 @@ func identityOf(m keyedMessage) placement.Identity {
 	return placement.Identity{Kind: m.GetKind(), Key: m.GetKey()}
 }
 
-func (h *Host) queueOf(id placement.Identity) *runner.Queue {
-	if h.Runner == nil {
-		return nil
-	}
-	return h.Runner.QueueOf(id)
-}
-
 // withQueue calls repair with the queue of a key that this member owns.
-func (h *Host) withQueue(
+func (s *Server) withQueue(
 	ctx context.Context, id placement.Identity, epoch placement.Epoch, repair func(context.Context, *runner.Queue) error,
 ) error {
-	return h.WithKey(ctx, id, epoch, func(ctx context.Context) error {
-		q := h.queueOf(id)
+	return s.WithKey(ctx, id, epoch, func(ctx context.Context) error {
+		q := s.Runner.QueueOf(id)
 		if q == nil { // an activation gets its queue with its first entry
 			return runner.ErrNoSuchEntry
 		}
@@ -160,11 +136,11 @@ func (h *Host) withQueue(
 	})
 }
 
-func (h *Host) retry(
+func (s *Server) retry(
 	ctx context.Context, req *apiv1.RetryJobsRequest, epoch placement.Epoch, requested time.Time,
 ) (*apiv1.RetryJobsResponse, error) {
 	var n runner.Retried
-	err := h.withQueue(ctx, identityOf(req), epoch, func(ctx context.Context, q *runner.Queue) (err error) {
+	err := s.withQueue(ctx, identityOf(req), epoch, func(ctx context.Context, q *runner.Queue) (err error) {
 		n, err = q.Retry(ctx, runner.Selection{Token: req.Token, Name: req.Name}, requested)
 		return err
 	})
@@ -181,19 +157,19 @@ func (h *Host) retry(
 	}, err
 }
 
-func (h *Host) drop(ctx context.Context, req *apiv1.DropJobRequest, epoch placement.Epoch) error {
-	return h.withQueue(ctx, identityOf(req), epoch, func(ctx context.Context, q *runner.Queue) error {
+func (s *Server) drop(ctx context.Context, req *apiv1.DropJobRequest, epoch placement.Epoch) error {
+	return s.withQueue(ctx, identityOf(req), epoch, func(ctx context.Context, q *runner.Queue) error {
 		return q.Drop(ctx, req.Token)
 	})
 }
 
 // inspect returns those of some jobs whose handlers are running in this process.
-func (h *Host) inspect(list []*apiv1.Job) *apiv1.JobList {
+func (s *Server) inspect(list []*apiv1.Job) *apiv1.JobList {
 	found := &apiv1.JobList{}
 	byKey := map[placement.Identity]map[string]runner.RunningJob{}
 	for _, job := range list {
 		id := identityOf(job)
-		if q := h.queueOf(id); q != nil && byKey[id] == nil {
+		if q := s.Runner.QueueOf(id); q != nil && byKey[id] == nil {
 			byKey[id] = q.Running()
 		}
 		if running, ok := byKey[id][job.Token]; ok {
@@ -208,14 +184,14 @@ func (h *Host) inspect(list []*apiv1.Job) *apiv1.JobList {
 }
 
 // sweep sweeps pages of a kind for pageTime, but at least one.
-func (h *Host) sweep(ctx context.Context, req *apiv1.SweepJobsRequest) (*apiv1.SweepJobsResponse, error) {
+func (s *Server) sweep(ctx context.Context, req *apiv1.SweepJobsRequest) (*apiv1.SweepJobsResponse, error) {
 	at, err := parsePosition(req.PageToken)
 	if err != nil {
 		return nil, err
 	}
 	resp := &apiv1.SweepJobsResponse{}
 	for until := pageDeadline(ctx); ; {
-		page, err := h.Table.SweepPage(ctx, req.Kind, at.key)
+		page, err := s.Table.SweepPage(ctx, req.Kind, at.key)
 		if err != nil {
 			return nil, err
 		}
