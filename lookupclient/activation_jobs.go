@@ -2,7 +2,6 @@ package lookupclient
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/berth/berth/internal/keywork"
@@ -101,14 +100,5 @@ func (t *activationTable) countAttempt(a keywork.Attempt) {
 
 // Receive stores a delivery of messages. The caller must be a handler of the activation.
 func (p privateActivation) Receive(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) {
-	a := p.a
-	if !a.kind.hasJobs() {
-		return jobrow.Ack{}, fmt.Errorf("in the receiver's release, kind %s has no messages", a.Identity.Kind)
-	}
-	defer p.BeginStoredWork()()
-	ack, err := a.jobRow().Receive(ctx, d)
-	if err == nil && ack.WaitsForReceiver() {
-		a.host().warnings.callbackFailed(jobrow.WaitSummary, a.Identity, fmt.Errorf("from %s: %s", d.From, ack.Failure))
-	}
-	return ack, err
+	return p.a.host().workHost().Receive(ctx, hostedKey(p), p.a.jobRow(), d)
 }

@@ -67,7 +67,7 @@ func newStateKind(k Kind, host *activationHost) *stateKind {
 		batchSizeMax: k.MaxQueued,
 		queueTimeout: k.QueueTimeout,
 		mayLoadJobs:  host.config.hasJobs() && k.Alarm != nil, // Join sets up both, if the State has jobs by then
-		canSend:      host.config.hasJobs() && host.config.deliver != nil,
+		canSend:      host.config.hasJobs() && host.config.post != nil,
 	}
 }
 

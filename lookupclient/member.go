@@ -13,7 +13,6 @@ import (
 	"github.com/berth/berth/internal/bootclock"
 	"github.com/berth/berth/internal/busiest"
 	"github.com/berth/berth/internal/keywork"
-	"github.com/berth/berth/internal/keywork/runner"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/ctxlog"
 	"github.com/berth/berth/lookupclient/internal/leaseclock"
@@ -97,8 +96,8 @@ type MemberConfig struct {
 	// Now replaces [BootClock] in tests. It returns the time since an arbitrary fixed point.
 	Now func() time.Duration
 
-	deliver runner.Deliver // nil unless a service.Service runs the member
-	linked  *linkedWork    // nil unless the agent runs the member
+	post   *keywork.Post // nil unless a service.Service runs the member
+	linked *linkedWork   // nil unless the agent runs the member
 }
 
 func (c *MemberConfig) description() placement.Member {

@@ -3,7 +3,7 @@ package lookupclient
 import (
 	"time"
 
-	"github.com/berth/berth/internal/keywork/runner"
+	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/private"
 )
 
@@ -18,9 +18,6 @@ type privateMemberConfig struct{ c *MemberConfig }
 // For is for [private.Of].
 func (privateMemberConfig) For(c *MemberConfig) privateMemberConfig { return privateMemberConfig{c} }
 
-// HasJobs reports whether the State of any kind has jobs or messages.
-func (p privateMemberConfig) HasJobs() bool { return p.c.hasJobs() }
-
 // JobStopTimeout returns the longest [Kind.StopTimeout] that is set for a kind with jobs, or zero.
 func (p privateMemberConfig) JobStopTimeout() (longest time.Duration) {
 	for _, k := range p.c.Kinds {
@@ -31,8 +28,8 @@ func (p privateMemberConfig) JobStopTimeout() (longest time.Duration) {
 	return longest
 }
 
-// SetDeliver lets the member send messages through deliver.
-func (p privateMemberConfig) SetDeliver(deliver runner.Deliver) { p.c.deliver = deliver }
+// SetPost lets the member send messages through post.
+func (p privateMemberConfig) SetPost(post *keywork.Post) { p.c.post = post }
 
 func (k *Kind) hasJobs() bool { return k.state != nil && k.state.hasJobs() }
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/keywork"
-	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
@@ -41,10 +40,10 @@ func (m *Member) newWorkHost() *keywork.Host {
 	} else {
 		config = m.describeStates()
 	}
-	config.Name = m.config.Name
+	config.Name, config.Labels = m.config.Name, m.config.Labels
 	host := keywork.NewHost(workMember{m}, config)
 
-	m.config.Labels = host.Labels(m.config.Labels)
+	m.config.Labels = host.Labels()
 	m.config.Kinds = maps.Clone(m.config.Kinds)
 	for name, k := range m.config.Kinds {
 		// A Go State claims its row in Kind.Activate.
@@ -62,17 +61,20 @@ func (m *Member) workHost() *keywork.Host { return m.work }
 func (m *Member) describeStates() keywork.Config {
 	config := keywork.Config{
 		Kinds:          map[string]keywork.Kind{},
+		Post:           m.config.post,
+		ErrNoPost:      ErrNoService,
+		RepeatsField:   "more",
 		Log:            m.client.loggerOrDefault,
-		Deliver:        m.config.deliver,
 		Observe:        func(a keywork.Attempt) { m.table.countAttempt(a) },
 		TracerProvider: m.client.tracerProvider,
 	}
-	if config.Deliver == nil {
-		config.Deliver = func(context.Context, jobrow.Delivery) (jobrow.Ack, error) { return jobrow.Ack{}, ErrNoService }
-	}
 	for name, k := range m.config.Kinds {
 		if k.state != nil {
-			config.Kinds[name] = keywork.Kind{TableID: k.state.storeID(), Table: m.newStateTable(name, k)}
+			config.Kinds[name] = keywork.Kind{
+				TableID:     k.state.storeID(),
+				MayHaveJobs: k.hasJobs(),
+				Table:       m.newStateTable(name, k),
+			}
 		}
 	}
 	return config

@@ -37,6 +37,7 @@ const Label = "berth.post"
 const (
 	// A delivery has an HTTP method of its own, so that it cannot collide with any route of a service.
 	method, path = "BERTH-MESSAGE", "/berth/message"
+	headerRoute  = "Berth-Route" // it belongs to package httproute
 	headerSecret = "Berth-Secret"
 	// headerAck marks a response as an ack. A member that does not know deliveries may pass the request to
 	// its service, whose response must not be mistaken for an ack.
@@ -86,7 +87,7 @@ func hashOf(secret string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// Deliver implements [runner.Deliver].
+// Deliver passes a delivery to the owner of its receiver.
 func (p *Post) Deliver(ctx context.Context, d jobrow.Delivery) (ack jobrow.Ack, _ error) {
 	body, err := jobrow.MarshalEnvelope(d)
 	if err != nil {
@@ -127,15 +128,22 @@ func ReceiverOf(req *http.Request) placement.Identity {
 	return jobrow.IdentityOf(req.URL.Query().Get("to"))
 }
 
-// Admit reports whether a delivery comes from a member of the cluster. If it does not, Admit responds with
-// status 404.
-func (p *Post) Admit(w http.ResponseWriter, req *http.Request) bool {
+// KindCheck reports whether the certificate of a request allows a kind. If it does not, the check responds.
+type KindCheck func(w http.ResponseWriter, req *http.Request, kind string) bool
+
+// Admit reports whether a delivery comes from a member of the cluster that may send it. If it does not, Admit responds.
+// Call it only on the port for other members. On any other port, a delivery must get status 404.
+func (p *Post) Admit(w http.ResponseWriter, req *http.Request, allowsKind KindCheck) bool {
+	// A sender has already looked up the receiver's owner. Without the routing header, a router would take the request
+	// for a client's, and forward it with this process's own certificate.
+	isRouted := req.Header[headerRoute] != nil
 	secret := req.Header.Get(headerSecret)
-	if secret == "" || !p.isSender(req.Context(), hashOf(secret)) {
+	if !isRouted || secret == "" || !p.isSender(req.Context(), hashOf(secret)) {
 		http.NotFound(w, req)
 		return false
 	}
-	return true
+	// The receiver's code trusts the sender's identity, so the certificate must allow the sender's kind too.
+	return allowsKind(w, req, ReceiverOf(req).Kind) && allowsKind(w, req, SenderOf(req).Kind)
 }
 
 // isSender reports whether a member has the hash as its label. The cached list may lack a member that has

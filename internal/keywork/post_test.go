@@ -34,7 +34,7 @@ func runPostLab(t *testing.T, test func(*testing.T, *postLab)) {
 		l.sender, l.receiver = l.newPost(), l.newPost()
 		l.labels = []string{l.sender.LabelValue(), ""} // an older member has no label
 		l.handle = func(w http.ResponseWriter, req *http.Request) {
-			if IsDelivery(req) && l.receiver.Admit(w, req) {
+			if IsDelivery(req) && l.receiver.Admit(w, req, allowsAnyKind) {
 				Serve(w, req, l.receive)
 			}
 		}
@@ -44,6 +44,7 @@ func runPostLab(t *testing.T, test func(*testing.T, *postLab)) {
 
 func (l *postLab) newPost() *Post {
 	do := func(_ placement.Identity, req *http.Request) (*http.Response, error) {
+		req.Header.Set(headerRoute, "1")
 		w := httptest.NewRecorder()
 		l.handle(w, req)
 		return w.Result(), nil
@@ -61,6 +62,8 @@ func (l *postLab) receive(_ context.Context, d jobrow.Delivery) (jobrow.Ack, err
 	l.received = append(l.received, d)
 	return jobrow.Ack{Applied: len(d.Messages)}, l.failure
 }
+
+func allowsAnyKind(http.ResponseWriter, *http.Request, string) bool { return true }
 
 var oneMessage = jobrow.Delivery{From: "chat/a&b=c", To: "wallet/x/y?z", Messages: []jobrow.Entry{{Token: "1-a"}}}
 
@@ -95,6 +98,7 @@ func TestPost_AdmitsOnlyMembers(t *testing.T) {
 		for _, secret := range []string{"", "guess", l.sender.LabelValue()} {
 			w, req := httptest.NewRecorder(), httptest.NewRequest(method, path, strings.NewReader("{}"))
 			req.Header.Set(headerSecret, secret)
+			req.Header.Set(headerRoute, "1")
 			l.handle(w, req)
 			want(t, "status", w.Code, http.StatusNotFound)
 		}
@@ -107,6 +111,32 @@ func TestPost_AdmitsOnlyMembers(t *testing.T) {
 		_, err := joined.Deliver(t.Context(), oneMessage)
 		want(t, "error of a new member", err, nil)
 	})
+}
+
+func TestPost_NeedsRouteAndBothKinds(t *testing.T) {
+	for name, test := range map[string]struct {
+		isRouted      bool
+		forbiddenKind string
+		isAdmitted    bool
+	}{
+		"all is right":        {true, "", true},
+		"no routing header":   {false, "", false},
+		"the sender's kind":   {true, "chat", false},
+		"the receiver's kind": {true, "wallet", false},
+	} {
+		runPostLab(t, func(t *testing.T, l *postLab) {
+			var isAdmitted bool
+			l.handle = func(w http.ResponseWriter, req *http.Request) {
+				if !test.isRouted {
+					req.Header.Del(headerRoute)
+				}
+				allowsKind := func(_ http.ResponseWriter, _ *http.Request, kind string) bool { return kind != test.forbiddenKind }
+				isAdmitted = l.receiver.Admit(w, req, allowsKind)
+			}
+			_, _ = l.sender.Deliver(t.Context(), oneMessage)
+			want(t, name+": is admitted", isAdmitted, test.isAdmitted)
+		})
+	}
 }
 
 func TestPost_LimitsListings(t *testing.T) {

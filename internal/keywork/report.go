@@ -1,6 +1,11 @@
 package keywork
 
-import "github.com/berth/berth/internal/keywork/runner"
+import (
+	"time"
+
+	"github.com/berth/berth/internal/keywork/runner"
+	"github.com/berth/berth/placement"
+)
 
 // This file reports the attempts of jobs and messages, and the work that is due.
 
@@ -21,3 +26,23 @@ func DurationBuckets() []float64 {
 
 // Backlogs returns the backlog of each name that has an entry. It looks at each entry, so call it only for a scrape.
 func (h *Host) Backlogs() map[Work]Backlog { return h.runner.Backlogs() }
+
+// warnInterval is the least time between two warnings with the same subject.
+const warnInterval = 10 * time.Second
+
+// subject identifies the warnings that are throttled together. Many keys can fail for the same reason, so the log gets
+// only an occasional example. Each name has its own subject, so that one failing job hides no other.
+type subject struct {
+	message string
+	work    Work
+}
+
+// logRefusal logs a message that a key of this member cannot apply. Only the sender retries the message, but the
+// operators of the receiver may not see the sender's log.
+func (h *Host) logRefusal(receiver placement.Identity, sender, failure string) {
+	const message = "cannot apply a message; its sender will retry it"
+	if repeats, ok := h.warnings.AllowCount(subject{message, Work{Kind: receiver.Kind}}); ok {
+		h.config.Log().Warn(message,
+			"kind", receiver.Kind, "identity", receiver.String(), "from", sender, "error", failure, h.config.RepeatsField, repeats)
+	}
+}

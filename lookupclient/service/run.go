@@ -76,7 +76,8 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 	memberConfig.HandOver = s.handOver()
 	memberConfig.Address = address
 	memberConfig.Name = cmp.Or(memberConfig.Name, defaultName(address))
-	s.post = s.openPost(client, &memberConfig)
+	s.post = s.newPost(client)
+	private.Of(&memberConfig).SetPost(s.post)
 	if err := s.join(running, s.newRouter(client, trust), memberConfig); err != nil {
 		return err
 	}

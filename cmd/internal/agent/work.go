@@ -16,14 +16,16 @@ import (
 func (r *run) workConfig(tableIDs map[string]string) keywork.Config {
 	config := keywork.Config{
 		Kinds:          map[string]keywork.Kind{},
+		Post:           r.front.post,
+		RepeatsField:   "suppressed",
 		Log:            func() *slog.Logger { return r.report.log },
-		Deliver:        r.deliver,
 		Observe:        r.report.jobAttempt,
 		TracerProvider: r.report.jobs.tracerProvider,
 	}
 	for _, kind := range r.table.Kinds {
+		// The service may open a State with jobs at any time, but the member announces its labels only when it joins.
 		table := linkedTable{link.Rows{Server: r.links, Kind: kind}, r.front}
-		config.Kinds[kind] = keywork.Kind{TableID: tableIDs[kind], Table: table}
+		config.Kinds[kind] = keywork.Kind{TableID: tableIDs[kind], MayHaveJobs: true, Table: table}
 	}
 	return config
 }

@@ -43,9 +43,6 @@ func (a Ack) Err() error {
 	return errors.New(a.Failure)
 }
 
-// WaitSummary is the receiver's log message for an ack for which [Ack.WaitsForReceiver] is true.
-const WaitSummary = "cannot apply a message; its sender will retry it"
-
 // WaitsForReceiver reports whether the next message has failed without a call of its handler, as when the receiver
 // lacks its name. The receiver's process logs that, because its operators may not see the log of the sender.
 func (a Ack) WaitsForReceiver() bool { return a.Failure != "" && !a.IsHandlerError }

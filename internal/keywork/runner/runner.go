@@ -89,7 +89,7 @@ func (a Attempt) Summary() string {
 	return "a job has failed, and will be retried"
 }
 
-// Deliver passes a delivery to the owner of its receiver, as [Post.Deliver] does.
+// Deliver passes a delivery to the owner of its receiver.
 type Deliver func(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error)
 
 // Config connects a [Runner] to its process.

@@ -36,7 +36,7 @@ func goJobMutants() []Mutant {
 		goJobMutant("leave-aborts-jobs", "a rollout does not let running jobs finish", rows,
 			patch{"lookupclient/member_jobs.go", "stopTime == 0 || d.hasEnded", "true"}),
 		goJobMutant("senders-hold-alarms", "a receiver gets no alarm for its reply", "TestJobLimits_ReplyGetsAlarm",
-			patch{"lookupclient/activation_jobs.go", "	defer p.BeginStoredWork()()\n", ""}),
+			patch{"internal/keywork/messages.go", "	defer key.BeginDelivery()()\n", ""}),
 		goJobMutant("key-error-ignored", "a change is stored without the message that it has failed to send", rows,
 			patch{"lookupclient/state_key.go", "		k.err = cmp.Or(k.err, err)\n", ""}),
 		goJobMutant("retry-changes-token", "the retry of a failed job gets another idempotency key", rows,
@@ -72,11 +72,11 @@ func goJobMutants() []Mutant {
 		goJobMutant("copy-gets-header", "a wrapper that also writes a second table copies the jobs", "TestJobs_Wrappers",
 			patch{binding, "return row.header, nil", "return c.bound.header, nil"}),
 		goJobMutant("clients-send-messages", "a delivery needs no member's secret", rows,
-			patch{post, "		case !s.post.Admit(w, req):\n", ""}),
+			patch{post, "case s.post.Admit(w, req, trust.Admit):", "default:"}),
 		goJobMutant("sender-kind-unchecked", "a process sends in the name of a kind that its certificate lacks", "TestJobs_Certificates",
-			patch{post, "!trust.Admit(w, req, keywork.SenderOf(req).Kind)", "false"}),
+			patch{"internal/keywork/post.go", "allowsKind(w, req, SenderOf(req).Kind)", "true"}),
 		goJobMutant("receiver-kind-unchecked", "a process sends to a kind that its certificate lacks", "TestJobs_Certificates",
-			patch{post, "!trust.Admit(w, req, keywork.ReceiverOf(req).Kind)", "false"}),
+			patch{"internal/keywork/post.go", "allowsKind(w, req, ReceiverOf(req).Kind)", "true"}),
 	}
 }
 

@@ -249,6 +249,10 @@ var postRules = []jobRule{
 		"post.go", `secret == "" || !p.isSender(req.Context(), hashOf(secret))`, `secret == ""`,
 	},
 	{
+		"unrouted-delivery", "a process forwards a delivery with its own certificate", "TestPost_NeedsRouteAndBothKinds",
+		"post.go", "req.Header[headerRoute] != nil", "true",
+	},
+	{
 		"label-is-secret", "a reader of the labels can send a message", "TestPost_AdmitsOnlyMembers",
 		"post.go", "return hex.EncodeToString(sum[:16])", "return secret + hex.EncodeToString(sum[:0])",
 	},
@@ -285,11 +289,11 @@ var postRules = []jobRule{
 var agentJobRules = []jobRule{
 	{
 		"agent-admits-any-delivery", "an agent takes a client's message", "TestMessages_ClientsCannotSend",
-		"jobs_post.go", "!f.post.Admit(w, req)", "false",
+		"jobs_post.go", "!f.post.Admit(w, req, f.trust.Admit)", "false",
 	},
 	{
 		"sender-kind-unchecked", "a member poses as a kind that its certificate lacks", "TestMessages_NeedCertificateForBothKindsAndPortForPeers",
-		"jobs_post.go", " || !f.trust.Admit(w, req, keywork.SenderOf(req).Kind)", "",
+		"../../../internal/keywork/post.go", "allowsKind(w, req, SenderOf(req).Kind)", "true",
 	},
 	{
 		"stop-aborts-jobs", "a graceful stop does not wait for running jobs", "TestJobs_StopServesKeysWhileJobsFinish",
