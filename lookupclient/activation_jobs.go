@@ -22,6 +22,11 @@ func (t *activationTable) jobStopTime() (longest time.Duration) {
 	return longest
 }
 
+// countAttempt records the end of an attempt in the metrics of its kind.
+func (t *activationTable) countAttempt(a keywork.Attempt) {
+	t.kinds[a.Identity.Kind].metrics.attempted(a)
+}
+
 // newQueue returns the queue that starts the jobs and messages of the activation's row, until the activation
 // ends. It returns nil if the activation has no member.
 func (h stateHost) newQueue(row keywork.Row) *keywork.Queue {
@@ -72,31 +77,6 @@ func (k hostedKey) DrainWith(drain func() <-chan struct{}) {
 }
 
 func (k hostedKey) BeginDelivery() (end func()) { return privateActivation(k).BeginStoredWork() }
-
-// countAttempt counts an attempt to run a job or to deliver a message, and logs the attempt if it has failed. Many
-// identities can fail for the same reason, so the log gets only an occasional example for each kind and job
-// name.
-func (t *activationTable) countAttempt(a keywork.Attempt) {
-	t.kinds[a.Identity.Kind].metrics.attempted(a)
-	if a.Err == nil {
-		return
-	}
-	message := a.Summary()
-	suppressed, ok := t.host.warnings.limiter.AllowCount(warningKey{message: message, kind: a.Identity.Kind, job: a.Name})
-	if !ok {
-		return
-	}
-	attributes := []any{"kind", a.Identity.Kind, "identity", a.Identity.String(), "job", a.Name}
-	if a.To != "" {
-		attributes = append(attributes, "to", a.To)
-	}
-	attributes = append(attributes, "attempt", a.Number)
-	if !a.Next.IsZero() {
-		attributes = append(attributes, "next", a.Next)
-	}
-	attributes = append(attributes, "error", a.Err, "more", suppressed)
-	go t.host.logger().Warn(message, attributes...) // the runner must not wait for a slow logger
-}
 
 // Receive stores a delivery of messages. The caller must be a handler of the activation.
 func (p privateActivation) Receive(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) {

@@ -27,7 +27,6 @@ type warningKey struct {
 	message string
 	reason  apiv1.Reason
 	kind    string // one that a member of the client hosts
-	job     string // a name, so that one failing job hides no other
 	// isLongTurn keeps the many rejections of a hot identity from hiding a stuck one.
 	isLongTurn bool
 }

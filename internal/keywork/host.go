@@ -54,9 +54,11 @@ type Host struct {
 	runner *runner.Runner
 	tables tableCheck
 
-	labels   map[string]string
-	sendErr  error // why the member cannot send messages, or nil
-	warnings *throttle.Limiter[subject]
+	labels  map[string]string
+	sendErr error // why the member cannot send messages, or nil
+
+	warnings    *throttle.Limiter[subject]
+	loggedNames Names // the limiter never forgets a subject
 
 	drainEnded context.Context // done once EndDrain is called
 	endDrain   func()
@@ -68,7 +70,7 @@ func NewHost(member Member, config Config) *Host {
 	h.chooseLabels()
 	h.tables.done = make(chan struct{})
 	h.drainEnded, h.endDrain = context.WithCancel(context.Background())
-	h.runner = runner.NewRunner(runner.Config{Deliver: h.deliver, Observe: config.Observe, TracerProvider: config.TracerProvider})
+	h.runner = runner.NewRunner(runner.Config{Deliver: h.deliver, Observe: h.observe, TracerProvider: config.TracerProvider})
 	return h
 }
 

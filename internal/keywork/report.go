@@ -37,6 +37,30 @@ type subject struct {
 	work    Work
 }
 
+// observe implements [runner.Config.Observe]. It counts an attempt, and logs the attempt if it has failed.
+func (h *Host) observe(a Attempt) {
+	h.config.Observe(a)
+	if a.Err == nil {
+		return
+	}
+	message := a.Summary()
+	work := h.loggedNames.Limit(Work{Kind: a.Identity.Kind, Name: a.Name})
+	repeats, ok := h.warnings.AllowCount(subject{message, work})
+	if !ok {
+		return
+	}
+	fields := []any{"kind", a.Identity.Kind, "identity", a.Identity.String(), "job", a.Name}
+	if a.To != "" {
+		fields = append(fields, "to", a.To)
+	}
+	fields = append(fields, "attempt", a.Number)
+	if !a.Next.IsZero() {
+		fields = append(fields, "next", a.Next)
+	}
+	fields = append(fields, "error", a.Err, h.config.RepeatsField, repeats)
+	go h.config.Log().Warn(message, fields...) // the runner must not wait for a slow logger
+}
+
 // logRefusal logs a message that a key of this member cannot apply. Only the sender retries the message, but the
 // operators of the receiver may not see the sender's log.
 func (h *Host) logRefusal(receiver placement.Identity, sender, failure string) {

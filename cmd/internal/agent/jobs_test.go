@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/berth/berth/cmd/internal/agent/link"
 	"github.com/berth/berth/internal/keywork"
 	"github.com/berth/berth/internal/keywork/jobrow"
@@ -179,11 +181,13 @@ func TestJobs_ReportsFailures(t *testing.T) {
 
 func TestJobs_MetricHasBoundedLabels(t *testing.T) {
 	m := newReporter(slog.New(slog.DiscardHandler)).jobs
-	for i := range jobNamesMax {
-		m.labelFor("doc", strconv.Itoa(i))
+	for i := range 1000 {
+		m.count(keywork.Attempt{Identity: placement.Identity{Kind: "doc"}, Name: strconv.Itoa(i), Result: "done"})
 	}
-	if known, further := m.labelFor("doc", "0"), m.labelFor("doc", "x"); known != "0" || further != otherJobName {
-		t.Errorf("got the labels %q and %q, want 0 and %q", known, further, otherJobName)
+	series := make(chan prometheus.Metric, 1000)
+	m.attempts.Collect(series)
+	if got, want := len(series), 256+1; got != want {
+		t.Errorf("got %d series, want %d: one for each of the first names, and one for all others", got, want)
 	}
 }
 

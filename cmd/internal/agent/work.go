@@ -19,7 +19,7 @@ func (r *run) workConfig(tableIDs map[string]string) keywork.Config {
 		Post:           r.front.post,
 		RepeatsField:   "suppressed",
 		Log:            func() *slog.Logger { return r.report.log },
-		Observe:        r.report.jobAttempt,
+		Observe:        r.report.jobs.count,
 		TracerProvider: r.report.jobs.tracerProvider,
 	}
 	for _, kind := range r.table.Kinds {
