@@ -2,27 +2,25 @@ package differential
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"testing"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/berth/berth/internal/proctest"
 	"github.com/berth/berth/lookupclient/httproute"
 )
 
-type (
-	text          = wrapperspb.StringValue
-	connectClient = connect.Client[text, text]
-)
+type text = wrapperspb.StringValue
 
 const procedure = "/lots.Lot/Bid"
 
-var errOutbid = errors.New("outbid by 100%")
+var errOutbid = connect.NewError(connect.CodeUnavailable, "outbid by 100%")
 
 type transportFunc func(*http.Request) (*http.Response, error)
 
@@ -31,70 +29,100 @@ func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { retu
 // connectCall is one type of call, with its handler and its client.
 type connectCall struct {
 	name       string
-	needsHTTP2 bool
-	handler    http.Handler
-	call       func(context.Context, *run, *connectClient)
+	streamType connect.StreamType
+	serve      connect.ServerFunc
+	call       func(context.Context, *run, *connect.Client, connect.Spec)
 }
 
 var connectCalls = []connectCall{
-	{"unary", false, connect.NewUnaryHandler(procedure, serveUnary), callUnary},
-	{"failure", false, connect.NewUnaryHandler(procedure, serveFailure), callUnary},
-	{"server stream", false, connect.NewServerStreamHandler(procedure, serveStream), callStream},
-	{"bidirectional", true, connect.NewBidiStreamHandler(procedure, serveBidi), callBidi},
+	{"unary", connect.StreamTypeUnary, serveUnary, callUnary},
+	{"failure", connect.StreamTypeUnary, serveFailure, callUnary},
+	{"server stream", connect.StreamTypeServer, echoMessages(1, 2), callStream},
+	{"bidirectional", connect.StreamTypeBidi, echoMessages(2, 1), callBidi},
 }
 
-func serveUnary(_ context.Context, req *connect.Request[text]) (*connect.Response[text], error) {
-	resp := connect.NewResponse(req.Msg)
-	resp.Trailer().Set("X-Sum", "42")
-	return resp, nil
-}
+func (c connectCall) needsHTTP2() bool { return c.streamType == connect.StreamTypeBidi }
 
-func serveFailure(context.Context, *connect.Request[text]) (*connect.Response[text], error) {
-	return nil, connect.NewError(connect.CodeUnavailable, errOutbid)
-}
-
-func callUnary(ctx context.Context, r *run, client *connectClient) {
-	resp, err := client.CallUnary(ctx, connect.NewRequest(wrapperspb.String("100")))
-	r.record("error", err)
-	if err == nil {
-		r.record("reply", resp.Msg.Value)
-		r.recordHeader("response trailer", resp.Trailer())
+func serveUnary(ctx context.Context, _ connect.Spec, s connect.ServerStream) error {
+	var m text
+	if err := s.Receive(&m); err != nil {
+		return err
 	}
+	info, _ := connect.CallInfoForServerContext(ctx)
+	info.ResponseTrailer().Set("X-Sum", "42")
+	return s.Send(&m)
 }
 
-func serveStream(_ context.Context, req *connect.Request[text], s *connect.ServerStream[text]) error {
-	return errors.Join(s.Send(req.Msg), s.Send(req.Msg), errOutbid)
-}
-
-func callStream(ctx context.Context, r *run, client *connectClient) {
-	s, err := client.CallServerStream(ctx, connect.NewRequest(wrapperspb.String("100")))
-	if err == nil {
-		defer s.Close()
-		for i := 0; s.Receive(); i++ {
-			r.record(fmt.Sprint("reply ", i), s.Msg().Value)
-		}
-		err = s.Err()
-	}
-	r.record("error", err)
-}
-
-func serveBidi(_ context.Context, s *connect.BidiStream[text, text]) error {
-	for range 2 {
-		if m, err := s.Receive(); err == nil {
-			_ = s.Send(m)
-		}
+func serveFailure(_ context.Context, _ connect.Spec, s connect.ServerStream) error {
+	if err := s.Receive(new(text)); err != nil {
+		return err
 	}
 	return errOutbid
 }
 
-func callBidi(ctx context.Context, r *run, client *connectClient) {
-	s := client.CallBidiStream(ctx)
-	defer s.CloseResponse()
-	defer s.CloseRequest()
+// echoMessages returns a handler that receives some messages, sends copies of each, and then fails.
+func echoMessages(messages, copies int) connect.ServerFunc {
+	return func(_ context.Context, _ connect.Spec, s connect.ServerStream) error {
+		for range messages {
+			var m text
+			if err := s.Receive(&m); err != nil {
+				return err
+			}
+			for range copies {
+				if err := s.Send(&m); err != nil {
+					return err
+				}
+			}
+		}
+		return errOutbid
+	}
+}
+
+func callUnary(ctx context.Context, r *run, client *connect.Client, spec connect.Spec) {
+	ctx, info := connect.NewClientContext(ctx)
+	var reply text
+	err := client.CallUnary(ctx, spec, wrapperspb.String("100"), &reply)
+	r.record("error", err)
+	if err == nil {
+		r.record("reply", reply.Value)
+		r.recordHeader("response trailer", maps.Collect(info.ResponseTrailer().All()))
+	}
+}
+
+func callStream(ctx context.Context, r *run, client *connect.Client, spec connect.Spec) {
+	s, err := client.CallServerStream(ctx, spec, wrapperspb.String("100"))
+	if err == nil {
+		defer s.Close()
+	}
+	for i := 0; err == nil; i++ {
+		var reply text
+		err = s.Receive(&reply)
+		r.record(fmt.Sprint("reply ", i), reply.Value)
+	}
+	r.record("error", err)
+}
+
+func callBidi(ctx context.Context, r *run, client *connect.Client, spec connect.Spec) {
+	s, err := client.CallClientStream(ctx, spec)
+	r.record("error", err)
+	if err != nil {
+		return
+	}
+	defer s.Close()
 	for i := range 3 {
 		_ = s.Send(wrapperspb.String(fmt.Sprint(i))) // Receive fails too
-		m, err := s.Receive()
-		r.record(fmt.Sprint("reply ", i), fmt.Sprint(m.GetValue(), err))
+		var reply text
+		err := s.Receive(&reply)
+		r.record(fmt.Sprint("reply ", i), fmt.Sprint(reply.Value, err))
+	}
+}
+
+// runMux mounts the handler of the procedure in a run, which the site has already routed the request to.
+type runMux struct{ run *run }
+
+func (m runMux) Handle(pattern string, h http.Handler) {
+	if pattern == procedure {
+		m.run.handle(h.ServeHTTP)
 	}
 }
 
@@ -104,16 +132,18 @@ func testConnect(t *testing.T, s *service, paths []path) {
 	http2Paths[2].address = s.startGateway(&httproute.Router{Client: s.other.router.Client, Transport: http2})
 	// berth's TLS carries HTTP/1.1, with or without streams.
 	http2Paths = slices.DeleteFunc(http2Paths, func(p path) bool { return p.name == pathWithStreams })
-	protocols := map[string]connect.ClientOption{"connect": connect.WithSendGzip(), "grpc": connect.WithGRPC(), "grpc-web": connect.WithGRPCWeb()}
+	protocols := map[string]connecthttp.Option{
+		"connect": connecthttp.WithSendGzip(), "grpc": connecthttp.WithGRPC(), "grpc-web": connecthttp.WithGRPCWeb(),
+	}
 	for _, site := range sites() {
 		if site.buffered || site.name == "echo" { // its Gzip and Decompress conflict with connect-go's own
 			continue
 		}
 		for protocol, option := range protocols {
 			for _, c := range connectCalls {
-				x := exchange{site: site, key: "7", rest: protocol + " " + c.name, http2: c.needsHTTP2 || protocol == "grpc"}
+				x := exchange{site: site, key: "7", rest: protocol + " " + c.name, http2: c.needsHTTP2() || protocol == "grpc"}
 				send := func(address string) observation { return c.send(t.Context(), x, option, address) }
-				if c.needsHTTP2 {
+				if c.needsHTTP2() {
 					compare(t, s.bare, http2Paths, x, send)
 				} else {
 					compare(t, s.bare, paths, x, send)
@@ -123,11 +153,14 @@ func testConnect(t *testing.T, s *service, paths []path) {
 	}
 }
 
-func (c connectCall) send(ctx context.Context, x exchange, option connect.ClientOption, address string) observation {
+func (c connectCall) send(ctx context.Context, x exchange, option connecthttp.Option, address string) observation {
 	ctx, cancel := context.WithTimeout(ctx, proctest.Timeout)
 	defer cancel()
+	spec := connect.Spec{Procedure: procedure, StreamType: c.streamType}
+	server := connect.NewServer()
+	server.Register(connect.Method{Spec: spec, Handler: c.serve})
 	r := newRun()
-	r.handle(c.handler.ServeHTTP)
+	connecthttp.Mount(runMux{r}, server)
 	client := &http.Client{Transport: transportFunc(func(req *http.Request) (*http.Response, error) {
 		req = req.Clone(req.Context())
 		req.Host = x.site.String()
@@ -137,6 +170,6 @@ func (c connectCall) send(ctx context.Context, x exchange, option connect.Client
 		}
 		return http1.RoundTrip(req)
 	})}
-	c.call(ctx, r, connect.NewClient[text, text](client, "http://"+address+"/lots/7"+procedure, option))
+	c.call(ctx, r, connect.NewClient(connecthttp.NewTransport(client, "http://"+address+"/lots/7", option)), spec)
 	return r.finish()
 }

@@ -2,14 +2,15 @@ package differential
 
 import (
 	"io"
+	"log/slog"
 	"net/http"
 	"time"
 
 	"github.com/gin-gonic/gin"
 	"github.com/go-chi/chi/v5"
 	chimiddleware "github.com/go-chi/chi/v5/middleware"
-	"github.com/labstack/echo/v4"
-	echomiddleware "github.com/labstack/echo/v4/middleware"
+	"github.com/labstack/echo/v5"
+	echomiddleware "github.com/labstack/echo/v5/middleware"
 	"go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp"
 )
 
@@ -75,10 +76,10 @@ func inGin(h http.Handler) http.Handler {
 
 func inEcho(h http.Handler) http.Handler {
 	e := echo.New()
-	e.Logger.SetOutput(io.Discard)
+	e.Logger = slog.New(slog.DiscardHandler)
 	e.Use(echomiddleware.Recover(), echomiddleware.Secure(), echomiddleware.Decompress())
 	e.Use(echomiddleware.GzipWithConfig(echomiddleware.GzipConfig{Level: 1}))
-	e.Any("/lots/:key/*", func(c echo.Context) error {
+	e.Any("/lots/:key/*", func(c *echo.Context) error {
 		c.Request().SetPathValue("key", c.Param("key"))
 		h.ServeHTTP(c.Response(), c.Request())
 		return nil
