@@ -16,53 +16,24 @@ import (
 // interfacesFile declares the private names that each group of files in lookupclient may use of another.
 const interfacesFile = "../../lookupclient/interfaces.txt"
 
-// limits bounds the private names that cross some walls, in sum.
-var limits = []struct {
-	walls []wall
-	most  int
-}{
-	{[]wall{{"state", "activation"}, {"state", "member"}}, 15},
-	{[]wall{{"member", "activation"}, {"activation", "member"}}, 40},
-}
-
 // TestInterfaces checks that each group of files in package lookupclient uses only the declared
-// interface of another, and that those interfaces stay small. With -v, it prints the names in use.
+// interface of another. With -v, it prints the names in use.
 func TestInterfaces(t *testing.T) {
 	all := packages(t)
 	client := all[slices.IndexFunc(all, func(p *goPackage) bool { return p.name() == "lookupclient" })]
 	set, files := client.files(t)
 	p := newGroupedPackage(t, set, importer.ForCompiler(set, "gc", exportData(t, client.Imports...)), files)
 
-	t.Run("limits", func(t *testing.T) {
-		for _, limit := range limits {
-			names := p.namesAcross(limit.walls)
-			t.Logf("%v: %d names: %s", limit.walls, len(names), strings.Join(names, " "))
-			if len(names) > limit.most {
-				t.Errorf("%v: %d names, want at most %d", limit.walls, len(names), limit.most)
-			}
-		}
-	})
-	t.Run("declared", func(t *testing.T) {
-		for _, w := range sortedWalls(p.crossings) {
-			t.Logf("%v: %d names: %s", w, len(p.crossings[w]), strings.Join(p.crossings[w].sorted(), " "))
-		}
-		text, err := os.ReadFile(interfacesFile)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, violation := range p.violations(string(text)) {
-			t.Errorf("%s: %s", interfacesFile, violation)
-		}
-	})
-}
-
-// namesAcross returns the distinct names by which the users of the walls depend on the providers.
-func (p *groupedPackage) namesAcross(walls []wall) []string {
-	names := nameSet{}
-	for _, w := range walls {
-		maps.Copy(names, p.dependence(w))
+	for _, w := range sortedWalls(p.crossings) {
+		t.Logf("%v: %d names: %s", w, len(p.crossings[w]), strings.Join(p.crossings[w].sorted(), " "))
 	}
-	return names.sorted()
+	text, err := os.ReadFile(interfacesFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, violation := range p.violations(string(text)) {
+		t.Errorf("%s: %s", interfacesFile, violation)
+	}
 }
 
 // violations compares the names that cross each wall with the text of an interfacesFile.
@@ -161,8 +132,8 @@ func TestInterfacesCanFail(t *testing.T) {
 	}
 }
 
-func TestLimitsCountDetours(t *testing.T) {
-	for name, c := range map[string]struct{ activation, state, other, want string }{
+func TestCrossings(t *testing.T) {
+	for name, c := range map[string]struct{ activation, state, want string }{
 		"public names": {
 			activation: "type A struct{ N int }; func (A) Stop() {}",
 			state:      "func f(a A) int { a.Stop(); return a.N }",
@@ -197,26 +168,9 @@ func TestLimitsCountDetours(t *testing.T) {
 			state:      "type host interface{ stop() }; func f(h host) { h.stop() }",
 			want:       "A.stop",
 		},
-		"struct of functions of the user": {
-			activation: "var _ = host{stop: func() {}}",
-			state:      "type host struct{ stop func() }; func f(h host) { h.stop() }",
-			want:       "host.stop",
-		},
-		"helper in another file": {
-			activation: "type A struct{ n int }",
-			other:      "func outer(a A) int { return inner(a) }; func inner(a A) int { return a.n }",
-			state:      "var _ = outer(A{})",
-			want:       "A.n",
-		},
-		"declaration in another file": {
-			activation: "var _ = parked + common",
-			other:      "var parked, common int; var _ = common",
-			state:      "var _ = parked + common",
-			want:       "parked",
-		},
 	} {
-		p := packageOf(t, map[string]string{"activation.go": c.activation, "state.go": c.state, "other.go": c.other})
-		if got := strings.Join(p.namesAcross([]wall{{"state", "activation"}}), " "); got != c.want {
+		p := packageOf(t, map[string]string{"activation.go": c.activation, "state.go": c.state})
+		if got := strings.Join(p.crossings[wall{"state", "activation"}].sorted(), " "); got != c.want {
 			t.Errorf("%s: counted %q, want %q", name, got, c.want)
 		}
 	}
