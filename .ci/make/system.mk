@@ -71,7 +71,7 @@ test-etcd: ## Tests: run the part of test-system that tests the etcd store again
 
 testdrivers: test-fencing test-database test-load test-faultapp test-examples # the parts of test-system that use real databases
 
-# CI runs these on every commit. They check that each database rejects an old owner's writes.
+# These tests check that each database rejects an old owner's writes.
 FENCING := ^Test(Fence|Claim|Contract|Lua|SQL|Redis|Table_|Store$$)
 
 test-fencing: drivertools

@@ -30,9 +30,8 @@ var (
 )
 
 // skippedPaths may hold other versions of the source, or files that only root can read.
-// The file .ci/seldom.txt names paths of earlier commits.
 var skippedPaths = []string{
-	".git", ".ci/cache", ".ci/failed", ".ci/faults", ".ci/seldom.txt", "berth-faults", "dist", "out",
+	".git", ".ci/cache", ".ci/failed", ".ci/faults", "berth-faults", "dist", "out",
 }
 
 // generatedDirs are the names of directories that tools fill, at any depth.
