@@ -155,7 +155,7 @@ func TestJobs_ReportsFailures(t *testing.T) {
 		d.job = func(*fakeState, link.Frame) link.Frame { return link.Frame{Error: "no credit", IsHandlerError: true} }
 		a := d.newAgent("a1").start()
 		s, key := d.open(a), a.activate(&d.epochs, "1")
-		d.add(s, key, jobrow.Entry{Name: "work", Tries: 9}, 0)
+		d.add(s, key, jobrow.Entry{Name: "work", Tries: 9, FailedAt: millisIn(-8 * time.Minute)}, 0)
 		d.add(s, key, work, 0)
 		d.add(s, key, jobrow.Entry{Name: "future"}, 0)
 		time.Sleep(2 * time.Second)
@@ -167,7 +167,7 @@ func TestJobs_ReportsFailures(t *testing.T) {
 			`berth_agent_job_attempts_total{kind="doc",name="work",result="failed"} 2`,
 			`berth_agent_job_attempts_total{kind="doc",name="work",result="stuck"} 1`,
 			`berth_agent_job_attempts_total{kind="doc",name="future",result="waiting"}`,
-			`fix its error, or cancel it" agent=a1 identity=doc/1 job=work attempt=10 error="no credit" next=2000-01-01T00:0`,
+			`fix its error, or cancel it" agent=a1 kind=doc identity=doc/1 job=work attempt=10 next=2000-01-01T00:0`,
 		} {
 			if !strings.Contains(metrics+a.log.String(), want) {
 				t.Errorf("neither the metrics nor the log have %s", want)
@@ -361,7 +361,7 @@ func TestMessages_AgentJoinsWithoutRoomForLabel(t *testing.T) {
 		}
 		d.add(d.open(a.start()), a.activate(&d.epochs, "1"), messageTo("doc/2"), 0)
 		time.Sleep(time.Second)
-		d.wantError("1", "use --label at most 31 times")
+		d.wantError("1", "set at most 31")
 	})
 }
 

@@ -97,6 +97,11 @@ func (s *fakeState) read(handle stateHandler) {
 			s.mu.Unlock()
 			continue
 		}
+		// Each agent checks the table's mark for a restore. The table is always new, and the tests count no such call.
+		if f.Op == link.OpReadMark || f.Op == link.OpWriteMark {
+			go s.send(link.Frame{N: f.N, IsWritten: true})
+			continue
+		}
 		s.lab.record(s.name, f.Op, f.Key)
 		if f.Op == "stop" {
 			continue
