@@ -16,10 +16,14 @@ import (
 	"time"
 )
 
-const savedFile = "saved.berth"
+const (
+	savedFile = "saved.berth"
+	// revokedDir has the certificates that the cluster has revoked.
+	revokedDir = "revoked"
+)
 
-// writeData leaves savedFile and the data directories of servers that were killed. The file, each
-// directory's snapshot, and the log after that snapshot each hold every kind of record, and each
+// writeData leaves savedFile, revokedDir and the data directories of servers that were killed. The file, each
+// data directory's snapshot, and the log after that snapshot each hold every kind of record, and each
 // journal holds entries that the log file lacks. It returns what the servers served before the kill.
 func writeData(c *cluster, v *version, older schemas) (served []view) {
 	t, w := c.t, &dataWriter{cluster: c, v: v, older: older}
@@ -98,11 +102,9 @@ func (w *dataWriter) crash(flags []string, prepare func(kind string), verify fun
 		w.ready = time.Now()
 		p := start(w.t, w.command(w.v.client(), "populate", w.addresses(), round))
 		w.members = append(w.members, p)
-		extra := w.newServer("removed" + round)
-		w.serve(w.v, extra, flags...)
-		w.awaitReady(extra)
-		w.retry("server", "remove", extra.name)
-		extra.stop(syscall.SIGKILL)
+		w.issue("server") // the state then has each server's previous certificate too
+		w.revokeByRemoval("removed"+round, flags)
+		w.revokeByList("revoked" + round)
 		p.next()
 		prepare("cart" + round)
 		for _, s := range w.servers {
@@ -120,6 +122,33 @@ func (w *dataWriter) crash(flags []string, prepare func(kind string), verify fun
 		}
 		w.t.Logf("attempt %d: %v", attempt, err)
 	}
+}
+
+func (w *dataWriter) issue(name string, flags ...string) {
+	output(w.t, w.command(w.v.berth(), append([]string{"certs", name}, flags...)...))
+}
+
+// revokeByRemoval adds a server with its own certificate, and removes that server again.
+func (w *dataWriter) revokeByRemoval(name string, flags []string) {
+	w.issue(name, "--host=127.0.0.1")
+	s := w.newServer(name)
+	certificate := []string{"--tls-cert=certs/" + name + ".crt", "--tls-key=certs/" + name + ".key"}
+	w.serve(w.v, s, slices.Concat(flags, certificate)...)
+	w.awaitReady(s)
+	w.retry("server", "remove", name)
+	s.stop(syscall.SIGKILL)
+	w.keepRevoked(name)
+}
+
+// revokeByList issues a certificate, and sends the cluster a list that revokes it.
+func (w *dataWriter) revokeByList(name string) {
+	w.issue(name, "--role=reader")
+	w.retry("certs", "revoke", name)
+	w.keepRevoked(name)
+}
+
+func (w *dataWriter) keepRevoked(name string) {
+	write(w.t, w.path(revokedDir+"/"+name+".crt"), read(w.t, w.path("certs/"+name+".crt")))
 }
 
 // retry repeats a command while the leader refuses it, as it does if a voter responds slowly.

@@ -31,7 +31,8 @@
 //     The tree's also continue the frozen rows of every release. This check needs no build.
 //   - jobs: the tree's services in Go, Node.js and Python finish the work in each release's frozen rows.
 //     The frozen alarms wake the keys, each job and step of migration runs once, and each message arrives
-//     once, also if its receipt is already stored.
+//     once, also if its receipt is already stored. A crash counts as an attempt only for the only suspect,
+//     an interrupted sweep is completed, and a finished one is not repeated.
 //
 // # Rolling upgrades
 //

@@ -52,13 +52,13 @@ func TestFreeze(t *testing.T) {
 
 	f := &freezer{t: t, release: release, dir: t.TempDir(), views: map[string][]view{}, loose: map[string][]byte{}}
 	f.writeSchemas()
+	f.writeJobs()
 	f.writeCluster()
 	f.writeSingleServer()
 	f.writeContexts()
 	f.writeRows()
 	f.writeFaultRun()
 	f.writeLibraryRows()
-	f.writeJobs()
 	f.writeInitFiles()
 	f.readOffline()
 	f.writeJSON("views.json", f.views)
@@ -125,7 +125,10 @@ func (f *freezer) writeCluster() {
 	}
 	write(f.t, f.path(savedFile), read(f.t, c.path(savedFile)))
 	f.offline = append(f.offline, "snapshot inspect "+savedFile)
-	f.loose["founding-level"] = read(f.t, c.path("s1/founding-level"))
+	f.keepDir(revokedDir, c.path(revokedDir))
+	for _, name := range []string{"founding-level", "revocations"} {
+		f.loose[name] = read(f.t, c.path("s1/"+name))
+	}
 }
 
 // writeSingleServer leaves a history and events that are older than the server's snapshot, so that no

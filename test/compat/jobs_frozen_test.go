@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/mod/semver"
 )
 
 // This file writes and reads the frozen rows that have jobs and messages. The faulty ledger service has
@@ -42,18 +44,33 @@ const interruptDeliveries = `ALTER TABLE berth_state ADD CONSTRAINT interrupt CH
 	(identity NOT LIKE '%/unacknowledged' OR value NOT LIKE '%"sent"%') AND
 	(identity NOT LIKE '%/acknowledged-inbox' OR value !~ '"floor": ?[1-9]'))`
 
-func startLedgerServer(c *cluster, v *version) *ledgerSite {
+// startLedgerServer starts a single server whose members have a lease of ttl.
+func startLedgerServer(c *cluster, v *version, ttl string) {
 	c.servers = c.servers[:1]
-	c.serveAll(v, "--member-ttl=10m", "--activation-timeout=1m")
-	return newLedgerSite(c)
+	c.serveAll(v, "--member-ttl="+ttl, "--activation-timeout=1m")
 }
 
-// writeJobs keeps the table of the faulty services, and the data directory of their server.
+// writeJobs keeps the table of the faulty services, and the data directory of their server. The services
+// are killed twice, and the cluster is restored in between.
 func (f *freezer) writeJobs() {
-	s := startLedgerServer(newCluster(f.t), f.release)
+	const ttl = "15s" // the restore and the end of the killed members each wait for it
+	c := newCluster(f.t)
+	startLedgerServer(c, f.release, ttl)
+	s := newLedgerSite(c)
 	s.variables = append(s.variables, "LEDGER=faulty")
+
 	instances := s.runEachKind(f.release)
+	s.startEndlessJobs(instances, crashedTwice)
+	for _, i := range instances {
+		i.stop(syscall.SIGKILL)
+	}
+	s.restoreServer(f.release, ttl)
+
+	s.query(interruptSweeps)
 	s.query(interruptDeliveries)
+	instances = s.runEachKind(f.release)
+	eventually(f.t, "the sweeps", func() error { return verifyUnfinishedSweeps(s.marks()) })
+	s.startEndlessJobs(instances, crashedOnce)
 	for _, i := range instances {
 		for key, orders := range frozenOrders {
 			for _, o := range orders {
@@ -61,17 +78,22 @@ func (f *freezer) writeJobs() {
 			}
 		}
 	}
-	eventually(f.t, "the unfinished work", func() error { return verifyUnfinished(s.rows()) })
+	verify := func() error {
+		rows := s.rows()
+		return errors.Join(verifyUnfinished(rows), verifyInterrupted(rows), verifyUnfinishedSweeps(s.marks()))
+	}
+	eventually(f.t, "the unfinished work", verify)
 
 	// The services stop before this job is due, and each later test finds it due.
 	waiting := order{Line: "waiting job", To: "jobs-inbox", At: time.Now().Add(time.Minute).UnixMilli()}
 	for _, i := range instances {
 		must(f.t, s.order(i, "jobs", waiting))
-		i.shutDown()
+		i.stop(syscall.SIGKILL)
 	}
+	s.awaitExpiry(f.release, instances) // or each later test would wait for their leases
 	s.servers[0].stop(syscall.SIGTERM)
-	must(f.t, verifyUnfinished(s.rows()))
-	s.query("ALTER TABLE berth_state DROP CONSTRAINT interrupt")
+	must(f.t, verify())
+	s.query("ALTER TABLE berth_state DROP CONSTRAINT interrupt, DROP CONSTRAINT interrupt_sweeps")
 	f.loose[jobRowsFile] = s.postgres.dump(ledgerDatabase)
 	f.keepDir(jobServerDir+"/s1", s.path("s1"))
 }
@@ -115,13 +137,20 @@ func finishFrozenJobs(t *testing.T, release string, tree *version) {
 	archive, c := t.TempDir(), newCluster(t)
 	unpack(t, release, archive)
 	must(t, os.Rename(filepath.Join(archive, jobServerDir, "s1"), c.path("s1")))
-	s := startLedgerServer(c, tree)
+	startLedgerServer(c, tree, "10m")
+	s := newLedgerSite(c)
 	s.query(string(read(t, frozenPath(release, jobRowsFile))))
 	frozen := s.rows()
 	must(t, verifyUnfinished(frozen))
 	tableID := s.query("SELECT version FROM berth_state WHERE identity = 'berth-table-id'")
+	hasCrashes := semver.Compare("v"+release, "v"+firstReleaseWithCrashes) >= 0
+	var frozenMarks map[string]sweepMark
+	if hasCrashes {
+		frozenMarks = s.marks()
+		must(t, errors.Join(verifyInterrupted(frozen), verifyUnfinishedSweeps(frozenMarks)))
+	}
 
-	// The services get no request meanwhile, so only the frozen alarms can start the work.
+	// The services get no request meanwhile, so only the frozen alarms and sweeps can start the work.
 	instances := s.runEachKind(tree)
 	eventually(t, "finish the work", func() error { return verifyFinished(s.rows()) })
 
@@ -135,6 +164,10 @@ func finishFrozenJobs(t *testing.T, release string, tree *version) {
 	rows := s.rows()
 	for _, kind := range ledgerKinds {
 		checkResults(t, kind, frozen, rows)
+	}
+	if hasCrashes {
+		checkInterruptedResults(t, rows)
+		eventually(t, "finish the sweeps", func() error { return verifyFinishedSweeps(frozenMarks, s.marks()) })
 	}
 }
 

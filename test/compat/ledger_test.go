@@ -19,7 +19,8 @@ import (
 // A key's value is a list of lines. POST /ledgers/KEY takes an order, and responds with the value.
 //
 // With LEDGER=faulty, the service is its own earlier release. That release has one step of migration
-// instead of two, and fails each job and message whose line begins with "hard".
+// instead of two, and fails each job and message whose line begins with "hard". A job with the line
+// "hard, endless job" fails only once, and its later attempts never return.
 
 // ledgerKinds has the runtimes. The last two are Python's.
 var ledgerKinds = []string{"go", "node", "threads", "asyncio"}
@@ -42,16 +43,29 @@ type ledger struct {
 // ledgerRow is a row of the table. docs/internals/jobs.md describes its format.
 type ledgerRow struct {
 	header struct {
-		Jobs []struct {
-			ID, To, Error string
-			Tries         int
-			Sent          bool
-		}
+		Jobs     []ledgerEntry
 		Receipts []string
 		Floor    int64
 	}
 	schema string // such as v1
 	value  ledger
+}
+
+// ledgerEntry is a job or a message in a row's header.
+type ledgerEntry struct {
+	ID, To, Error   string
+	Tries, Suspects int
+	FailedAt        int64
+	Sent            bool
+}
+
+// sweepMark is the row berth-sweep-KIND.
+type sweepMark struct {
+	Version int64
+	Value   struct {
+		Cluster string
+		Sweeper json.Number // empty once the sweep is complete
+	}
 }
 
 // ledgerSite is a cluster and a database in which ledger services run.
@@ -98,6 +112,14 @@ func (s *ledgerSite) rows() map[string]ledgerRow {
 		rows[identity] = row
 	}
 	return rows
+}
+
+// marks returns the sweeps' marks by their kind.
+func (s *ledgerSite) marks() (marks map[string]sweepMark) {
+	const query = `SELECT json_object_agg(replace(identity, 'berth-sweep-', ''), json_build_object('version', version, 'value', value::json))
+		FROM berth_state WHERE identity LIKE 'berth-sweep-%'`
+	must(s.t, json.Unmarshal([]byte(s.query(query)), &marks))
+	return marks
 }
 
 // instance is a process of the Go service, or an agent with its service.

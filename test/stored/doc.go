@@ -9,6 +9,7 @@
 //	s1, s2, s3     the data directories of three killed servers. Each snapshot, and each log after it, has
 //	               every kind of record, and each journal has entries that the log file lacks.
 //	saved.berth    a backup of that cluster
+//	revoked        the certificates that the cluster has revoked, with a list or by removing their server
 //	single/s1      a single server, whose history and events are older than its snapshot
 //	jobs/s1        the server that has the alarms for jobs.sql
 //	config         the file of contexts
@@ -20,9 +21,11 @@
 // Other packages test the files beside the archive:
 //
 //	founding-level   raftnode/internal/consensus/storage
+//	revocations      the same package
 //	run.member       internal/runrecord
 //	berth-state.sql  test/compat, because berth-state needs PostgreSQL, Node.js and Python
 //	jobs.sql         test/compat too. It has the rows of services in Go, Node.js and Python, with steps of
 //	                 migration, waiting and failed jobs, pending messages, receipts, a floor and the table's ID.
+//	                 It also has jobs that a crash has interrupted, and the marks of finished and unfinished sweeps.
 //	init.zip         cmd/berth. It is the directory in which berth init has run. Its keys protect nothing.
 package stored

@@ -57,7 +57,7 @@ func TestEveryLevelIsFrozen(t *testing.T) {
 		level   float64
 	}{
 		{"0.1.0", "s1", 1}, {"0.2.0", "single/s1", 2}, {"0.2.0", "s1", 3},
-		{"0.3.0", "s1", 4}, {"0.4.0", "s1", 5}, {"0.9.0", "s1", 6}, {"0.14.0", "s1", 7},
+		{"0.3.0", "s1", 4}, {"0.4.0", "s1", 5}, {"0.9.0", "s1", 6}, {"0.14.0", "s1", 7}, {"0.15.0", "s1", 8},
 	} {
 		l, _ := want.release.open(t)
 		args := []string{"snapshot", "save", "level.berth", "--data-dir", want.dir}

@@ -83,7 +83,7 @@ func snapshotMessage(name protoreflect.Name) protoreflect.MessageType {
 var payloads = map[byte]protoreflect.Name{
 	1: "Header", 2: "Kinds", 3: "Servers", 4: "Slots",
 	5: "Results", 7: "Sessions", 8: "Locks", 9: "Blocks",
-	10: "Moves", 12: "Timeline", 13: "Crashes", 50: "KeptIdentities", 60: "Alarms",
+	10: "Moves", 12: "Timeline", 13: "Crashes", 50: "KeptIdentities", 60: "Alarms", 70: "Revocations",
 }
 
 // snapshotRecords reads the frames of a snapshot file, as snapshot/FORMAT.md defines them.

@@ -34,7 +34,8 @@ const initial = { lines: [], steps: [], attempt: 0 };
 const ledgers = await State.open(new pg.Pool(), kind, initial, {
   migrate: (isFaulty ? [1] : [1, 2]).map((step) => (/** @type {Ledger} */ ledger) => { ledger.steps.push(step); }),
   jobs: {
-    order(/** @type {Job<Ledger, Order>} */ job) {
+    async order(/** @type {Job<Ledger, Order>} */ job) {
+      if (isFaulty && job.args.line === "hard, endless job" && job.attempt > 1) await new Promise(() => {});
       checkLine(job.args.line);
       return (ledger, key) => {
         ledger.attempt = Math.max(ledger.attempt, job.attempt);

@@ -7,6 +7,7 @@ import asyncio
 import json
 import os
 import sys
+import time
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TypedDict
@@ -45,6 +46,11 @@ def check_line(line: str) -> None:
         raise RuntimeError("the line is too hard")
 
 
+def delay_of(job: Job[Ledger] | AsyncJob[Ledger]) -> float:
+    is_endless = IS_FAULTY and job.args["line"] == "hard, endless job" and job.attempt > 1
+    return 3600 if is_endless else 0
+
+
 def run_order(job: Job[Ledger] | AsyncJob[Ledger]) -> Change:
     check_line(job.args["line"])
 
@@ -55,7 +61,13 @@ def run_order(job: Job[Ledger] | AsyncJob[Ledger]) -> Change:
     return result
 
 
+def run_order_in_thread(job: Job[Ledger]) -> Change:
+    time.sleep(delay_of(job))
+    return run_order(job)
+
+
 async def run_order_async(job: AsyncJob[Ledger]) -> Change:
+    await asyncio.sleep(delay_of(job))
     return run_order(job)
 
 
@@ -98,7 +110,7 @@ def connect() -> object:
 
 
 def serve_with_threads() -> None:
-    jobs = {"order": run_order}
+    jobs = {"order": run_order_in_thread}
     serve(State(connect, KIND, INITIAL, migrate=STEPS, jobs=jobs, messages=MESSAGES).update)
 
 

@@ -52,6 +52,9 @@ func checkLine(line string) error {
 }
 
 func runOrder(_ context.Context, job *lookupclient.Job[ledger, order]) (lookupclient.Change[ledger], error) {
+	if isFaulty && job.Args.Line == "hard, endless job" && job.Attempt > 1 {
+		time.Sleep(time.Hour)
+	}
 	return func(l *ledger, key *lookupclient.Key) error {
 		l.Attempt = max(l.Attempt, job.Attempt)
 		return job.Args.apply(l, key)
