@@ -13,6 +13,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // checkOutput runs the same command lines with both versions, and compares exit statuses, error
@@ -29,6 +30,7 @@ func checkOutput(t *testing.T, release, tree *version) {
 				c := newCluster(t)
 				c.runsTree = slices.Contains(pair[:], tree)
 				online[i], metrics[i] = observeCluster(c, pair[0], pair[1])
+				observeJobs(t, pair[0], pair[1], c.runsTree, online[i])
 				if pair[0] == pair[1] {
 					offline[i] = observeOffline(c, pair[0])
 				}
@@ -81,6 +83,27 @@ func observeCluster(c *cluster, client, servers *version) (out, metrics facts) {
 		out.add("serve exits with %d after SIGTERM", s.stop(syscall.SIGTERM))
 	}
 	return out, metrics
+}
+
+// observeJobs adds the output of berth job, which needs a service with jobs. The service has the servers' version.
+func observeJobs(t *testing.T, client, servers *version, runsTree bool, out facts) {
+	c := newCluster(t)
+	c.runsTree = runsTree
+	startLedgerServer(c, servers, "10m")
+	s := newLedgerSite(c)
+	s.variables = append(s.variables, "LEDGER=faulty")
+	service := s.newInstance("go", "go")
+	s.run(servers, service)
+	now := time.Now()
+	must(t, s.order(service, "distant", order{Line: "distant job", At: now.AddDate(1, 0, 0).UnixMilli()}))
+	must(t, s.order(service, "failing", order{Line: "hard job", At: now.UnixMilli()}))
+	eventually(t, "the job's failure", func() error {
+		if jobs := s.rows()["go/failing"].header.Jobs; len(jobs) != 1 || jobs[0].Tries == 0 {
+			return fmt.Errorf("got %+v, want a failed job", jobs)
+		}
+		return nil
+	})
+	runScript(c, client, out, "testdata/jobs.txt", c.clientFlags())
 }
 
 // observeMetrics adds the metrics of the servers. Only a leader reports those of the rebalancer, after

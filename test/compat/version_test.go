@@ -51,7 +51,7 @@ func workingTree(t *testing.T) *version {
 
 // version is a release or the working tree.
 type version struct {
-	name   string // such as 0.14.0, or treeName
+	name   string // such as 0.15.0, or treeName
 	commit string // empty for the tree
 	src    string // root of the source
 	bin    string // directory of the programs that build makes

@@ -8,7 +8,7 @@ import (
 )
 
 // lastRelease is the newest release in the changelog.
-const lastRelease = "v0.14.0"
+const lastRelease = "v0.15.0"
 
 // Version describes the build of a berth binary.
 type Version struct {

@@ -2,9 +2,9 @@
 // Do not change it to suit a later version.
 
 /** @import { ChangeWithKey, Job, JobHandler, Key, ListedJob, ListedKey, MemoryStore } from "berth-state" */
-/** @import { Message, MessageHandler, ScheduleOptions, Storable } from "berth-state" */
+/** @import { Instant, JobWithPolicy, Message, MessageHandler, ScheduleOptions, Storable } from "berth-state" */
 import assert from "node:assert/strict";
-import { State, StateError } from "berth-state";
+import { RetryAfter, State, StateError } from "berth-state";
 import { headersFor, memory, runJobs } from "berth-state/testing";
 
 /** @typedef {{ lines: string[], expires: number | null }} Chat */
@@ -70,3 +70,19 @@ assert.deepEqual(await chats.get(headers), initial);
 
 await chats.close();
 await assert.rejects(chats.get(headers), (error) => error instanceof StateError && !error.mayBeStored);
+
+/** @type {JobWithPolicy<{ token: string }>} */
+const pay = {
+  timeout: 60_000,
+  maxRunning: 20,
+  async run(job) {
+    assert.deepEqual([job.token, job.traceparent], [job.value.token, undefined]);
+    throw new RetryAfter(30_000, { cause: new Error("too many requests") });
+  },
+};
+const orders = await State.open(memory(), "order", { token: "" }, { jobs: { pay }, groupCommit: false });
+/** @type {Instant} */
+const past = Temporal.Instant.from("2000-01-01T00:00:00Z");
+await orders.update(headersFor("order/1"), (order, key) => { order.token = key.scheduleWithToken("pay", { at: past }); });
+await assert.rejects(runJobs(orders), (error) => error instanceof RetryAfter && error.milliseconds === 30_000);
+await orders.close();

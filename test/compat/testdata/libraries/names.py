@@ -8,7 +8,17 @@ import time
 from collections.abc import Callable
 from typing import TypedDict
 
-from berth_state import AsyncJob, AsyncState, Job, Key, Message, State, StateError
+from berth_state import (
+    AsyncJob,
+    AsyncState,
+    Job,
+    Key,
+    Message,
+    RetryAfter,
+    State,
+    StateError,
+    with_policy,
+)
 from berth_state.testing import headers_for, memory, run_jobs, run_jobs_async
 
 
@@ -140,5 +150,27 @@ async def use_asyncio() -> None:
         raise AssertionError("a closed State has served a call")
 
 
+def use_policy() -> None:
+    def schedule(order: dict[str, str], key: Key) -> None:
+        order["token"] = key.schedule_with_token("pay")
+
+    def pay(job: Job[dict[str, str]]) -> None:
+        assert (job.token, job.traceparent) == (job.value["token"], None)
+        raise RetryAfter(30)
+
+    store = memory()
+    jobs = {"pay": with_policy(pay, timeout=60, max_running=20)}
+    orders = State(store, "order", {"token": ""}, jobs=jobs, group_commit=False)
+    orders.update(headers_for("order/1"), schedule)
+    try:
+        run_jobs(store)
+    except RetryAfter as error:
+        assert error.seconds == 30
+    else:
+        raise AssertionError("the job has not failed")
+    orders.close()
+
+
 use_threads()
+use_policy()
 asyncio.run(use_asyncio())
