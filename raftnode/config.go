@@ -158,9 +158,6 @@ type Config struct {
 	// Pprof serves /debug/pprof/ on the HTTP port to callers with the role admin. If it is nil, that
 	// path is not found.
 	Pprof http.Handler
-	// OutdatedSettings, if not nil, is called for each status of the cluster. If it returns a text, such as
-	// "has old settings", the status has a warning that consists of the server's name and that text.
-	OutdatedSettings func() string
 	// Version is the version that the server reports. The default is "devel".
 	Version string
 	// TracerProvider receives the spans of API calls whose trace is sampled, from the server that

@@ -24,7 +24,6 @@ func (n *Node) newMonitor() *diagnosis.Monitor {
 		Created:       n.clusterCreated,
 		LastBackup:    n.dir.LoadBackupTime(),
 		Settings:      n.sharedSettings,
-		Outdated:      n.config.OutdatedSettings,
 		SaveBackupTime: func(t time.Time) {
 			if err := n.dir.SaveBackupTime(t); err != nil {
 				n.config.Logger.Warn("cannot record the time of a backup; a restart would forget it", "error", err)

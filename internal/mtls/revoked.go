@@ -18,7 +18,7 @@ type revoked struct {
 	// certificates has the permanent entries of all lists that a known CA has signed, and the adopted IDs.
 	certificates map[certid.ID]bool
 	// lists has the newest lists of each CA and partition. They add the holds, and the entries of CAs that only
-	// peers present. They are also all that a process of release 0.14.0 understands.
+	// peers present.
 	lists []crl
 }
 

@@ -20,7 +20,6 @@ import (
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/cmd/internal/sdnotify"
-	"github.com/berth/berth/cmd/internal/setup"
 	"github.com/berth/berth/cmd/internal/telemetry"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
@@ -211,8 +210,6 @@ func (s *serveCmd) run(ctx context.Context, flags *pflag.FlagSet) error {
 		s.config.Logger.Info(note)
 	}
 	s.config.Version = cli.BuildVersion().Version
-	configPath := flags.Lookup("config").Value.String()
-	s.config.OutdatedSettings = func() string { return setup.OutdatedSettings(configPath) }
 	if s.telemetry, err = startTelemetry(s.otlp, "berth", s.label(), func(text string) { s.config.Logger.Warn(text) }); err != nil {
 		return err
 	}

@@ -26,9 +26,6 @@ const (
 	serviceUser        = "berth"
 )
 
-// settingsHeading is the first line of a server's settings.
-const settingsHeading = "# The settings of berth.service. The keys are the flags in `berth serve --help`."
-
 // archive returns the tar file of server s, which is meant to be unpacked in /. certs is the directory that
 // contains the server's certificates. The archive has no entries for directories, because tar would apply
 // their owner and mode to directories that already exist, such as /etc.
@@ -115,7 +112,7 @@ func (p *Plan) settings(s Server) []byte {
 	}
 	var text bytes.Buffer
 	line := func(format string, args ...any) { fmt.Fprintf(&text, format+"\n", args...) }
-	line(settingsHeading)
+	line("# The settings of berth.service. The keys are the flags in `berth serve --help`.")
 	line("slot: %q", s.Name)
 	line("data-dir: %s", dataDir)
 	line("advertise: %q", s.Host)

@@ -56,9 +56,6 @@ func (m *Monitor) Assess(
 		if problem := reports[name].TlsProblem; problem != "" {
 			a.warn(apiv1.Warning_TLS_FILES, "%s has a problem with its TLS files: %s", name, problem).Server = name
 		}
-		if step := reports[name].OutdatedSettings; step != "" {
-			a.warn(apiv1.Warning_OUTDATED_SETTINGS, "%s %s", name, step).Server = name
-		}
 	}
 	status.BusiestCallers = busiestCallers(reports)
 	a.checkSettings(reports)

@@ -46,8 +46,6 @@ type Config struct {
 	TLSProblem func() string
 	// Settings returns the values that must be equal on all servers, by flag. It may be nil.
 	Settings func() map[string]string
-	// Outdated returns which upgrade step the server's settings need, or "". It may be nil.
-	Outdated func() string
 	// Expiries returns the certificates of the server, its CAs and its callers. It is nil without TLS.
 	Expiries func() []*peerv1.Expiry
 	// View returns the server's newest state, or nil if it has none yet.
@@ -131,9 +129,6 @@ func (m *Monitor) Report() *peerv1.Report {
 		r.TlsProblem = m.config.TLSProblem()
 	}
 	r.Settings = m.Settings()
-	if m.config.Outdated != nil {
-		r.OutdatedSettings = m.config.Outdated()
-	}
 	if m.config.Expiries != nil {
 		r.Expiries = firstDue(m.config.Expiries())
 	}

@@ -419,11 +419,9 @@ type Report struct {
 	// The certificates that are due for renewal first.
 	Expiries []*Expiry `protobuf:"bytes,11,rep,name=expiries,proto3" json:"expiries,omitempty"`
 	// The busiest callers of this server.
-	Callers []*CallerRate `protobuf:"bytes,12,rep,name=callers,proto3" json:"callers,omitempty"`
-	// Which upgrade step the server's settings need, if any. The server is the subject of the sentence.
-	OutdatedSettings string `protobuf:"bytes,30,opt,name=outdated_settings,json=outdatedSettings,proto3" json:"outdated_settings,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	Callers       []*CallerRate `protobuf:"bytes,12,rep,name=callers,proto3" json:"callers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Report) Reset() {
@@ -496,13 +494,6 @@ func (x *Report) GetCallers() []*CallerRate {
 		return x.Callers
 	}
 	return nil
-}
-
-func (x *Report) GetOutdatedSettings() string {
-	if x != nil {
-		return x.OutdatedSettings
-	}
-	return ""
 }
 
 type CallerRate struct {
@@ -1742,7 +1733,7 @@ const file_raftnode_internal_peers_peerv1_peer_proto_rawDesc = "" +
 	"\x12wall_clock_unix_ms\x18e \x01(\x03R\x0fwallClockUnixMs\x12.\n" +
 	"\x13could_not_replicate\x18f \x01(\bR\x11couldNotReplicate\x12\x16\n" +
 	"\x06uptime\x18g \x01(\x04R\x06uptime\x12-\n" +
-	"\x06report\x182 \x01(\v2\x15.berth.peer.v1.ReportR\x06report\"\xa4\x03\n" +
+	"\x06report\x182 \x01(\v2\x15.berth.peer.v1.ReportR\x06report\"\x90\x03\n" +
 	"\x06Report\x127\n" +
 	"\brequests\x18\x01 \x03(\v2\x1b.berth.peer.v1.RequestCountR\brequests\x12\x1f\n" +
 	"\vtls_problem\x18\x02 \x01(\tR\n" +
@@ -1751,11 +1742,10 @@ const file_raftnode_internal_peers_peerv1_peer_proto_rawDesc = "" +
 	"\bsettings\x18\n" +
 	" \x03(\v2#.berth.peer.v1.Report.SettingsEntryR\bsettings\x121\n" +
 	"\bexpiries\x18\v \x03(\v2\x15.berth.peer.v1.ExpiryR\bexpiries\x123\n" +
-	"\acallers\x18\f \x03(\v2\x19.berth.peer.v1.CallerRateR\acallers\x12+\n" +
-	"\x11outdated_settings\x18\x1e \x01(\tR\x10outdatedSettings\x1a;\n" +
+	"\acallers\x18\f \x03(\v2\x19.berth.peer.v1.CallerRateR\acallers\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"[\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x1e\x10\x1fR\x11outdated_settings\"[\n" +
 	"\n" +
 	"CallerRate\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\tR\x06caller\x12\x16\n" +
