@@ -1,6 +1,7 @@
 // A user's unit test, which uses each name and type of berth-state that carts.js lacks.
 // Do not change it to suit a later version.
 
+/// <reference lib="esnext.temporal" />
 /** @import { ChangeWithKey, Job, JobHandler, Key, ListedJob, ListedKey, MemoryStore } from "berth-state" */
 /** @import { Instant, JobWithPolicy, Message, MessageHandler, ScheduleOptions, Storable } from "berth-state" */
 import assert from "node:assert/strict";
