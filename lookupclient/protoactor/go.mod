@@ -7,7 +7,7 @@ go 1.27.0
 require (
 	github.com/asynkron/gofun v0.0.0-20220329210725-34fed760f4c2
 	github.com/asynkron/protoactor-go v0.0.0-20240822202345-3c0e61ca19c9
-	github.com/berth/berth v0.0.0-20270108212438-aef3ce4f65d6
+	github.com/berth/berth v0.0.0-20270110060241-c314da689474
 	golang.org/x/sync v0.25.0
 	google.golang.org/grpc v1.86.0
 	google.golang.org/protobuf v1.36.12

@@ -5,7 +5,7 @@ module github.com/berth/berth/lookupclient/contract/etcdstore
 go 1.27.0
 
 require (
-	github.com/berth/berth v0.0.0-20270108212438-aef3ce4f65d6
+	github.com/berth/berth v0.0.0-20270110060241-c314da689474
 	go.etcd.io/etcd/client/v3 v3.7.5
 	go.uber.org/zap v1.28.0
 )
