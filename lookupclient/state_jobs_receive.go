@@ -30,10 +30,10 @@ func (j *keyJobs[T]) Receive(ctx context.Context, d jobrow.Delivery) (ack jobrow
 			}
 			return next, err
 		})
-		// A load can show a receipt whose write has failed because no standby has confirmed it. A successful
-		// write makes that receipt durable.
-		confirmsLoadedReceipt := ack.Applied > 0 && !j.isWritten
-		if !isChanged && !confirmsLoadedReceipt {
+		// A load can show a delivery record whose write has failed because no standby has confirmed it. A successful
+		// write makes that delivery record durable.
+		confirmsLoadedRecord := ack.Applied > 0 && !j.isWritten
+		if !isChanged && !confirmsLoadedRecord {
 			return nil, errNothingApplied
 		}
 		return h, nil

@@ -44,8 +44,8 @@ func (s *State[T]) List(ctx context.Context, kind string) iter.Seq2[StoredKey[T]
 	return func(yield func(StoredKey[T], error) bool) {
 		err := s.visitRows(ctx, kind, false, func(row *jobhook.Row[T]) bool {
 			item, err := s.storedKeyOf(kind, row)
-			hasOnlyReceipts := err == nil && !row.HasValue && len(item.Jobs) == 0
-			return hasOnlyReceipts || yield(item, err)
+			hasOnlyRecords := err == nil && !row.HasValue && len(item.Jobs) == 0
+			return hasOnlyRecords || yield(item, err)
 		})
 		if err != nil {
 			yield(StoredKey[T]{}, err)
@@ -64,7 +64,7 @@ func (s *State[T]) storedKeyOf(kind string, row *jobhook.Row[T]) (StoredKey[T], 
 		s.Prepare(id, &item.Value)
 	}
 	for _, e := range h.Entries() {
-		// A sent message has arrived. Its entry stays only until the receiver has forgotten the receipt.
+		// A sent message has arrived. Its entry stays only until the receiver has forgotten the delivery record.
 		if !e.Sent {
 			job := StoredJob{Name: e.Name, ID: e.ID, To: jobrow.IdentityOf(e.To), At: time.UnixMilli(e.At), Attempts: e.Tries, Error: e.Error}
 			item.Jobs = append(item.Jobs, job)

@@ -37,16 +37,16 @@ type Dialer struct {
 	// Renewed certificates thus take effect without ending a stream.
 	ReuseMax     time.Duration
 	FilesVersion func() uint64
-	// Lanes returns over how many connections the streams to the peer of a new connection are spread, as
-	// [LanesFor] does. Up to that many streams have a connection each, and further streams need no handshake.
-	Lanes func(net.Conn) int
+	// Slots returns over how many connections the streams to the peer of a new connection are spread, as
+	// [SlotsFor] does. Up to that many streams have a connection each, and further streams need no handshake.
+	Slots func(net.Conn) int
 
-	lanes   lanes
+	slots   connSlots
 	mu      sync.Mutex
-	current map[lane]*connection
+	current map[connSlot]*connection
 }
 
-// connection is the connection that gets the new streams of a lane.
+// connection is the connection that gets the new streams of a slot.
 type connection struct {
 	ready chan struct{} // closed once the handshake has ended, and the other fields are set
 
@@ -59,17 +59,17 @@ type connection struct {
 // Dial returns a stream to address, or a connection of its own if the peer has no streams. It has the
 // signature of [net/http.Transport.DialTLSContext].
 func (d *Dialer) Dial(ctx context.Context, _, address string) (net.Conn, error) {
-	at := d.lanes.take(address)
+	at := d.slots.take(address)
 	conn, err := d.dial(ctx, at)
 	if stream, ok := conn.(*Stream); ok {
-		stream.AfterClose(func() { d.lanes.release(at) })
+		stream.AfterClose(func() { d.slots.release(at) })
 	} else {
-		d.lanes.release(at)
+		d.slots.release(at)
 	}
 	return conn, err
 }
 
-func (d *Dialer) dial(ctx context.Context, at lane) (net.Conn, error) {
+func (d *Dialer) dial(ctx context.Context, at connSlot) (net.Conn, error) {
 	var waited time.Duration
 	for try := 1; ; try++ {
 		h, err := d.hold(ctx, at, waited)
@@ -103,8 +103,8 @@ type holding struct {
 	unshared net.Conn
 }
 
-// hold finds or makes the connection for a new stream. Concurrent calls for a lane share one handshake.
-func (d *Dialer) hold(ctx context.Context, at lane, waited time.Duration) (holding, error) {
+// hold finds or makes the connection for a new stream. Concurrent calls for a slot share one handshake.
+func (d *Dialer) hold(ctx context.Context, at connSlot, waited time.Duration) (holding, error) {
 	for isNew := false; ; {
 		c, isMine := d.connectionOf(at)
 		if isMine {
@@ -133,15 +133,15 @@ func (d *Dialer) hold(ctx context.Context, at lane, waited time.Duration) (holdi
 	}
 }
 
-// connectionOf returns the current connection of a lane. If isMine, the caller must connect it.
-func (d *Dialer) connectionOf(at lane) (c *connection, isMine bool) {
+// connectionOf returns the current connection of a slot. If isMine, the caller must connect it.
+func (d *Dialer) connectionOf(at connSlot) (c *connection, isMine bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if c = d.current[at]; c != nil {
 		return c, false
 	}
 	if d.current == nil {
-		d.current = map[lane]*connection{}
+		d.current = map[connSlot]*connection{}
 	}
 	c = &connection{ready: make(chan struct{})}
 	d.current[at] = c
@@ -149,7 +149,7 @@ func (d *Dialer) connectionOf(at lane) (c *connection, isMine bool) {
 }
 
 // connect makes the handshake of c, and passes the result to the dials that wait for it.
-func (d *Dialer) connect(ctx context.Context, c *connection, at lane, waited time.Duration) (holding, error) {
+func (d *Dialer) connect(ctx context.Context, c *connection, at connSlot, waited time.Duration) (holding, error) {
 	defer close(c.ready)
 	h, err := holdingOf(d.Connect(ctx, at.address, waited))
 	c.session, c.filesVersion = h.session, d.FilesVersion()
@@ -157,7 +157,7 @@ func (d *Dialer) connect(ctx context.Context, c *connection, at lane, waited tim
 	if h.session == nil {
 		d.forget(at, c)
 	} else {
-		d.lanes.widen(at, d.Lanes(h.session.conn))
+		d.slots.widen(at, d.Slots(h.session.conn))
 		context.AfterFunc(h.session.broken, func() { d.forget(at, c) })
 	}
 	return h, err
@@ -175,7 +175,7 @@ func (d *Dialer) isUpToDate(c *connection) bool {
 	return time.Since(c.session.began) < d.ReuseMax && c.filesVersion == d.FilesVersion()
 }
 
-func (d *Dialer) forget(at lane, c *connection) {
+func (d *Dialer) forget(at connSlot, c *connection) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.current[at] == c {

@@ -17,7 +17,7 @@
 //   - The spare streams that a backlog has left in a pool take no requests for such a peer either (reuse.go).
 //   - Data that has arrived can still be read after the connection has broken, and a write to a stream that
 //     the peer has closed fails (stream.go).
-//   - A distant peer gets more connections, so that a lost packet delays few streams (lanes.go).
+//   - A distant peer gets more connections, so that a lost packet delays few streams (connslots.go).
 //   - On a shared connection, a large transfer does not queue up ahead of small requests (queue.go).
 //   - A stopping server delivers its last responses before the process exits (session.go).
 package streams

@@ -168,7 +168,7 @@ func newNetwork(t *testing.T) *network {
 	n.port = &port{conns: make(chan net.Conn, 100), closed: make(chan struct{})}
 	n.port.close = sync.OnceFunc(func() { close(n.port.closed) })
 	n.listener = Listen(n.port, n.serverFiles.Load)
-	n.dialer = &Dialer{Connect: n.connect, ReuseMax: time.Minute, FilesVersion: n.dialerFiles.Load, Lanes: LanesFor}
+	n.dialer = &Dialer{Connect: n.connect, ReuseMax: time.Minute, FilesVersion: n.dialerFiles.Load, Slots: SlotsFor}
 	return n
 }
 

@@ -19,7 +19,7 @@ import (
 
 const (
 	// alarmTimeout is the member's limit for one alarm. It is long because it includes the wait for a
-	// thread of the State, or for a turn among the alarm hooks. The call itself has the shorter
+	// thread of the State, or for a slot among the alarm hooks. The call itself has the shorter
 	// deadlineTimeout.
 	alarmTimeout = time.Hour
 	// If a key's next deadline has already passed, the agent sets the alarm this far ahead instead. The

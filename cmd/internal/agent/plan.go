@@ -14,7 +14,7 @@ const (
 	requestMargin = 500 * time.Millisecond
 	// requestsMax is the limit of [lookupclient.Kind.StopTimeout], which also includes the margin.
 	requestsMax = time.Hour - requestMargin
-	// lastSaveTime is the end of --leave-timeout, in which no save may still wait for its turn.
+	// lastSaveTime is the end of --leave-timeout, in which no save may still wait for a slot.
 	lastSaveTime = 5 * time.Second
 	// releaseTime is reserved for releasing the keys after the service's exit.
 	releaseTime = 3 * time.Second
@@ -52,7 +52,7 @@ func (c *Config) StopPlan() StopPlan {
 
 	// A short --stop-timeout limits the requests too. Otherwise lowering it would postpone the save.
 	if p.Step < StopTimeoutDefault {
-		p.Save = min(p.Save, p.Step+requestMargin, p.lastTurn())
+		p.Save = min(p.Save, p.Step+requestMargin, p.lastSaveStart())
 	}
 
 	// The last request that is admitted gets a whole step: 20s - 10s - 0.5s = 9.5s.
@@ -80,9 +80,9 @@ func (c *Config) leaveTime() time.Duration {
 // requestLimit returns how long the requests of a stopped key get, also in a move: 20s.
 func (p StopPlan) requestLimit() time.Duration { return min(max(p.Step, p.Save), requestsMax) }
 
-// lastTurn returns the point until which keys may wait for their turn to be saved: 25.5s. It is later
+// lastSaveStart returns the point until which keys may wait for their save to start: 25.5s. It is later
 // than Save, because only --max-hooks keys are saved at a time.
-func (p StopPlan) lastTurn() time.Duration {
+func (p StopPlan) lastSaveStart() time.Duration {
 	rest := min(lastSaveTime, p.End/2)
 	return p.End - rest + min(requestMargin, rest/2)
 }
@@ -91,7 +91,7 @@ func (p StopPlan) lastTurn() time.Duration {
 func (p StopPlan) hookDelay() time.Duration { return min(p.Step, p.End/3, p.Save) }
 
 // releaseLimit returns how long all deactivate hooks get, after the running requests: 30s. It exceeds a
-// short End, so that a hook that had to wait for a request or for its turn still gets a whole step.
+// short End, so that a hook that had to wait for a request or for a slot still gets a whole step.
 func (p StopPlan) releaseLimit() time.Duration {
 	wait := max(p.Save, min(lastSaveTime, p.End/2)+requestMargin)
 	return max(p.End, wait+p.Step)

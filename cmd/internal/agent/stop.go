@@ -65,9 +65,9 @@ func (r *run) stopKeyByKey() error {
 		return r.rescue()
 	}
 
-	// Save the keys that have only had rejections, by lastTurn (25.5s) at the latest. Requests without a key
+	// Save the keys that have only had rejections, by lastSaveStart (25.5s) at the latest. Requests without a key
 	// have until Save.
-	r.saveRejectedKeys(r.plan.lastTurn())
+	r.saveRejectedKeys(r.plan.lastSaveStart())
 	r.wait(r.until(r.plan.Save), r.hasNoKeylessRequest)
 
 	// The exit gets only its Step (10s). The member then releases the rejected keys that have had no hook.

@@ -115,11 +115,11 @@ func (r *run) awaitSavedKeys(leaveBegan time.Time, abortFrom, hooksLimit time.Du
 // awaitLateKeys waits for the keys that are left when the save is due, and aborts the requests that delay
 // them. The member stops only some keys at a time, and serves the others meanwhile, so a request may have
 // only just arrived. It still gets a Step, but no more than a request that was running at the signal. After
-// lastTurn, only quick requests can finish.
+// lastSaveStart, only quick requests can finish.
 func (r *run) awaitLateKeys(deadline time.Time, done func() bool) {
 	for !done() && time.Now().Before(deadline) && r.service.Context.Err() == nil {
 		allowed := min(r.plan.Step+requestMargin, r.plan.Save)
-		if r.until(r.plan.lastTurn()) <= 0 {
+		if r.until(r.plan.lastSaveStart()) <= 0 {
 			allowed = requestMargin
 		}
 		r.abortRequests(allowed)
@@ -159,7 +159,7 @@ func (r *run) rescue() error {
 	if !r.wait(r.until(r.plan.Save), saved.Load) {
 		r.awaitLateKeys(deadline, saved.Load)
 	}
-	r.saveRejectedKeys(r.plan.lastTurn())
+	r.saveRejectedKeys(r.plan.lastSaveStart())
 	r.wait(r.plan.Step, r.hasNoKeylessRequest)
 	kill()
 	return r.stopResult()

@@ -29,7 +29,7 @@ func (c *Config) notFoundMax() int {
 // postponeRejectedKeys stops the rejected keys before the member does, so that they use neither its
 // slots for Deactivate nor its --leave-rate. Their hooks wait for saveRejectedKeys.
 func (r *run) postponeRejectedKeys() {
-	r.hooks.turns.pauseRejected(true)
+	r.hooks.limiter.pauseRejected(true)
 	r.keys.StopRejected()
 }
 
@@ -47,14 +47,14 @@ func (r *run) saveRejectedKeys(by time.Duration) {
 	if allSaved() || r.until(by) <= 0 {
 		return
 	}
-	r.hooks.turns.pauseRejected(false)
+	r.hooks.limiter.pauseRejected(false)
 	if r.config.notFoundMax() > 0 {
 		notFoundSaved := func() bool { return r.keys.Counts().NotFound == 0 }
 		r.wait(min(r.plan.Step, r.until(by)), notFoundSaved)
 	}
 	r.wait(min(r.rejectedSaveTime(), r.until(by)), allSaved)
-	r.hooks.turns.pauseRejected(true)
-	r.wait(min(r.plan.Step, r.until(by)), r.hooks.turns.isIdle) // for the hooks that have begun
+	r.hooks.limiter.pauseRejected(true)
+	r.wait(min(r.plan.Step, r.until(by)), r.hooks.limiter.isIdle) // for the hooks that have begun
 }
 
 // rejectedSaveTime returns how long the hooks of rejected keys may begin from now. Only a
@@ -69,7 +69,7 @@ func (r *run) rejectedSaveTime() time.Duration {
 }
 
 func (r *run) warnOfSkippedSaves() {
-	if skipped := r.hooks.turns.waitingRejected(); skipped > 0 {
+	if skipped := r.hooks.limiter.waitingRejected(); skipped > 0 {
 		r.report.log.Warn("skipped the deactivate hooks of keys that have only had rejections; "+
 			"to save them in a shutdown, set or raise --leave-timeout", "keys", skipped)
 	}

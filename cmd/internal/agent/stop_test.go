@@ -274,7 +274,7 @@ func TestStop_RescueHasTheTimeOfAllSaves(t *testing.T) {
 	})
 }
 
-// With few turns, keys admit requests long after the others have stopped.
+// With few slots for hooks, keys admit requests long after the others have stopped.
 func TestStop_KeyThatStopsLateFinishesItsRequest(t *testing.T) {
 	for wait, status := range map[time.Duration]int{10 * time.Second: 200, time.Minute: 502} {
 		runLab(t, func(l *lab) {

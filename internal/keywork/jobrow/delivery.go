@@ -14,15 +14,15 @@ type Delivery struct {
 	From string `json:"from"` // as kind/key
 	To   string `json:"to"`
 	// IsForget indicates that the sender has recorded these messages as sent, so that the receiver may forget
-	// their receipts.
+	// their delivery records.
 	IsForget bool    `json:"isForget,omitempty"`
 	Messages []Entry `json:"messages"` // in the sender's order
 }
 
 // Ack is the receiver's reply to a [Delivery]. The receiver sends it only after its write.
 type Ack struct {
-	// Applied is the number of messages, from the first on, that now have a stored receipt. With
-	// [Delivery.IsForget], it is the number of messages whose receipts are gone.
+	// Applied is the number of messages, from the first on, that now have a stored delivery record. With
+	// [Delivery.IsForget], it is the number of messages whose delivery records are gone.
 	Applied int `json:"applied,omitempty"`
 	// Floor is the receiver's floor, if that is why the receiver has refused the next message.
 	Floor int64 `json:"floor,omitempty"`

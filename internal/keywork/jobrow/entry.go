@@ -23,8 +23,8 @@ const (
 	// FinishingBytesMax replaces EntriesBytesMax for the changes of jobs and messages. Otherwise two full keys
 	// could never reply to each other, and so would stay full. It must stay below keywork.DeliveryBytesMax.
 	FinishingBytesMax = 3 << 20
-	// DeliveryRecordsMax limits the receipts of a key. While a key has that many, further messages to it wait in
-	// their senders' rows.
+	// DeliveryRecordsMax limits the delivery records of a key. While a key has that many, further messages to it wait
+	// in their senders' rows.
 	DeliveryRecordsMax = 20_000
 )
 
@@ -48,14 +48,14 @@ type Entry struct {
 
 	To    string `json:"to,omitempty"`    // the receiver, as kind/key
 	Stamp int64  `json:"stamp,omitempty"` // the receiver refuses the message unless this exceeds its floor
-	Sent  bool   `json:"sent,omitempty"`  // the receiver has applied the message, and still has its receipt
+	Sent  bool   `json:"sent,omitempty"`  // the receiver has applied the message, and still has its delivery record
 }
 
 // IsMessage reports whether the entry is a message.
 func (e *Entry) IsMessage() bool { return e.To != "" }
 
 // IsPending reports whether an operator sees the entry. A sent message is only bookkeeping, unless its receiver cannot be
-// told to forget its receipt.
+// told to forget its delivery record.
 func (e *Entry) IsPending() bool { return !e.Sent || e.Error != "" }
 
 // HasFailed reports whether the entry records a failure, whatever its cause.

@@ -12,9 +12,8 @@ import "slices"
 // accept that.
 type Header struct {
 	entries []*encodedEntry
-	// receipts has the tokens of the applied messages whose senders may not yet know that they were applied.
-	receipts []string
-	// floor is the highest stamp of a message whose receipt is forgotten.
+	records []DeliveryRecord
+	// floor is the highest stamp of a message whose delivery record is forgotten.
 	floor int64
 
 	// finished has the tokens of the jobs that their own results have removed since the last write. It is not
@@ -69,7 +68,7 @@ func (h *Header) WithoutID(id string) *Header {
 }
 
 // WithoutJobs returns the header after the deletion of its key. The messages stay, because a message that is
-// committed must arrive. The receipts and the floor stay, so that a received message is not applied again.
+// committed must arrive. The delivery records and the floor stay, so that a received message is not applied again.
 func (h *Header) WithoutJobs() *Header {
 	return h.without(func(e *Entry) bool { return !e.IsMessage() })
 }

@@ -27,14 +27,14 @@ func ParseHeader(text string) (*Header, error) {
 		return &Header{}, nil
 	}
 	var stored struct {
-		Entries  []Entry  `json:"jobs"`
-		Receipts []string `json:"receipts"`
-		Floor    int64    `json:"floor"`
+		Entries []Entry          `json:"jobs"`
+		Records []DeliveryRecord `json:"receipts"`
+		Floor   int64            `json:"floor"`
 	}
 	if err := UnmarshalEnvelope([]byte(text), &stored); err != nil {
 		return nil, fmt.Errorf("the first line of the row, which has its jobs, is invalid: %w", err)
 	}
-	h := &Header{receipts: stored.Receipts, floor: stored.Floor}
+	h := &Header{records: stored.Records, floor: stored.Floor}
 	for _, e := range stored.Entries {
 		h.entries = append(h.entries, encodeEntry(e))
 	}
@@ -43,16 +43,16 @@ func ParseHeader(text string) (*Header, error) {
 
 // Encode returns the JSON of the header, or "" if the header is empty, so that its row needs none.
 func (h *Header) Encode() string {
-	if len(h.entries) == 0 && len(h.receipts) == 0 && h.floor == 0 {
+	if len(h.entries) == 0 && len(h.records) == 0 && h.floor == 0 {
 		return ""
 	}
-	receipts := []byte("[]")
-	if len(h.receipts) > 0 {
-		receipts, _ = json.Marshal(h.receipts) // strings cannot fail
+	records := []byte("[]")
+	if len(h.records) > 0 {
+		records, _ = json.Marshal(h.records) // strings cannot fail
 	}
 	const frameBytes = 64 // the names of the fields, and the floor
 	var text strings.Builder
-	text.Grow(h.EntriesBytes() + len(receipts) + frameBytes)
+	text.Grow(h.EntriesBytes() + len(records) + frameBytes)
 	text.WriteString(`{"jobs":[`)
 	for i, e := range h.entries {
 		if i > 0 {
@@ -61,7 +61,7 @@ func (h *Header) Encode() string {
 		text.Write(e.json)
 	}
 	text.WriteString(`],"receipts":`)
-	text.Write(receipts)
+	text.Write(records)
 	text.WriteString(`,"floor":` + strconv.FormatInt(h.floor, 10) + "}")
 	return text.String()
 }

@@ -7,28 +7,36 @@ import (
 	"slices"
 )
 
-// This file is the receiver's side of messages. delivery.go explains receipts, stamps and the floor.
+// This file is the receiver's side of messages. runner/delivery.go explains delivery records, stamps and the floor.
+
+// DeliveryRecord is the token of a message that the key has applied. The key keeps it for as long as the sender may
+// not know of that success, and so may deliver the message again. In a row, the records have the name "receipts".
+type DeliveryRecord string
 
 // ApplyMessage makes the change of one message. It returns h, with the jobs and messages that the change has added
 // or removed. If it fails, it must have changed nothing.
 type ApplyMessage func(h *Header, message Entry) (*Header, error)
 
 // Receive applies the messages of a delivery in order, up to the first that is refused or fails. It returns the
-// header with their receipts. The caller must store that header together with the value, before it sends the ack.
+// header with their delivery records. The caller must store that header together with the value, before it sends the
+// ack.
 func (h *Header) Receive(d Delivery, apply ApplyMessage) (*Header, Ack) {
 	if d.IsForget {
-		return h.withoutReceipts(d.Messages), Ack{Applied: len(d.Messages)}
+		return h.withoutRecords(d.Messages), Ack{Applied: len(d.Messages)}
 	}
 	var ack Ack
-	receipts := slices.Clip(h.receipts)
+	records := slices.Clip(h.records)
 messages:
 	for _, m := range d.Messages {
 		switch {
-		case slices.Contains(receipts, m.Token): // it is already applied, but the sender has not got that ack
-		case m.Stamp <= h.floor: // it may be a late copy of a message whose receipt is forgotten
+		case slices.Contains(records, DeliveryRecord(m.Token)):
+			// The message is already applied, but the sender has not got that ack.
+		case m.Stamp <= h.floor:
+			// The message has no record, but its record may be forgotten: a paused earlier owner of the sender can
+			// deliver a late copy. If the message is new, its sender retries it with a stamp above the floor.
 			ack.Floor = h.floor
 			break messages
-		case len(receipts) >= DeliveryRecordsMax:
+		case len(records) >= DeliveryRecordsMax:
 			ack.Failure = fmt.Sprintf("%s already has %d receipts", d.To, DeliveryRecordsMax)
 			break messages
 		default:
@@ -39,24 +47,24 @@ messages:
 				break messages
 			}
 			h = changed
-			receipts = append(receipts, m.Token)
+			records = append(records, DeliveryRecord(m.Token))
 		}
 		ack.Applied++
 	}
 	next := *h
-	next.receipts = receipts
+	next.records = records
 	return &next, ack
 }
 
-// withoutReceipts forgets the receipts of messages. It raises the floor to their stamps, so that a late copy of such
-// a message is still refused.
-func (h *Header) withoutReceipts(messages []Entry) *Header {
+// withoutRecords forgets the delivery records of messages. It raises the floor to their stamps, so that a late copy of
+// such a message is still refused.
+func (h *Header) withoutRecords(messages []Entry) *Header {
 	next := *h
-	forgotten := make(map[string]bool, len(messages))
+	forgotten := make(map[DeliveryRecord]bool, len(messages))
 	for _, m := range messages {
-		forgotten[m.Token] = true
+		forgotten[DeliveryRecord(m.Token)] = true
 		next.floor = max(next.floor, m.Stamp)
 	}
-	next.receipts = slices.DeleteFunc(slices.Clone(h.receipts), func(token string) bool { return forgotten[token] })
+	next.records = slices.DeleteFunc(slices.Clone(h.records), func(r DeliveryRecord) bool { return forgotten[r] })
 	return &next
 }

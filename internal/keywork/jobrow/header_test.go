@@ -54,13 +54,13 @@ func TestHeader_Receive(t *testing.T) {
 		floor    int64
 	}{
 		"new":                    {ack: Ack{Applied: 2}, applied: "ab"},
-		"receipt":                {header: Header{receipts: []string{"a"}}, ack: Ack{Applied: 2}, applied: "b"},
-		"receipt below floor":    {header: Header{receipts: []string{"a"}, floor: 15}, ack: Ack{Applied: 2}, applied: "b", floor: 15},
+		"record":                 {header: Header{records: []DeliveryRecord{"a"}}, ack: Ack{Applied: 2}, applied: "b"},
+		"record below floor":     {header: Header{records: []DeliveryRecord{"a"}, floor: 15}, ack: Ack{Applied: 2}, applied: "b", floor: 15},
 		"at floor":               {header: Header{floor: 10}, ack: Ack{Floor: 10}, floor: 10},
-		"forget":                 {header: Header{receipts: []string{"a"}}, isForget: true, ack: Ack{Applied: 2}, floor: 20},
+		"forget":                 {header: Header{records: []DeliveryRecord{"a"}}, isForget: true, ack: Ack{Applied: 2}, floor: 20},
 		"forget keeps the floor": {header: Header{floor: 30}, isForget: true, ack: Ack{Applied: 2}, floor: 30},
 		"full": {
-			header: Header{receipts: make([]string, DeliveryRecordsMax-1)},
+			header: Header{records: make([]DeliveryRecord, DeliveryRecordsMax-1)},
 			ack:    Ack{Applied: 1, Failure: "wallet/1 already has 20000 receipts"}, applied: "a",
 		},
 	} {

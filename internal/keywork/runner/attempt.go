@@ -18,11 +18,11 @@ var (
 	errKilled      = errors.New("its process has crashed again during this job, or has lost the key: the job may be the cause, as by using too much memory")
 )
 
-// attempt is one run of a lane. Only its goroutine uses it.
+// attempt is one run of a sequence. Only its goroutine uses it.
 type attempt struct {
-	queue *Queue
-	lane  *lane
-	entry jobrow.Entry // the job, or the first message that has not arrived
+	queue    *Queue
+	sequence *sequence
+	entry    jobrow.Entry // the job, or the first message that has not arrived
 	history
 
 	hasBegunJob bool          // see beginJob
@@ -167,7 +167,7 @@ func (a *attempt) setHandlerCall(call *handlerCall) {
 	q := a.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	a.lane.handler = call
+	a.sequence.handler = call
 	if e := q.entries[a.entry.Token]; e != nil {
 		q.setStuck(e, e.stuck&^hangs)
 	}

@@ -44,7 +44,7 @@ func (r *Runner) Backlogs() map[Work]Backlog {
 
 // backlog returns the entry's share of its backlog. The caller holds the queue's mutex.
 func (e *entry) backlog(now time.Time) Backlog {
-	if handler := e.lane.handler; handler != nil {
+	if handler := e.sequence.handler; handler != nil {
 		return Backlog{Oldest: now.Sub(handler.dueAt)}
 	}
 	if e.Sent || e.At > now.UnixMilli() {

@@ -12,10 +12,10 @@ import (
 // This file is the sender's side of messages. A message changes its receiver exactly once, although a
 // delivery can be lost, repeated or late:
 //
-//  1. The receiver stores the message's token as a receipt, in the same write as the message's change. It
-//     skips a message for which it has a receipt.
+//  1. The receiver stores the message's token as a delivery record, in the same write as the message's change. It
+//     skips a message for which it has a delivery record.
 //  2. After the receiver's ack, the sender stores that the message is sent.
-//  3. The sender later tells the receiver to forget the receipt, so that receipts do not accumulate.
+//  3. The sender later tells the receiver to forget the delivery record, so that delivery records do not accumulate.
 //  4. The sender removes the message from its row.
 //
 // A paused earlier owner of the sender may still deliver a copy of the message after step 3. So each message
@@ -33,13 +33,13 @@ const (
 	// cordoned, the receiver cannot get an owner, and the delivery would delay the drain for its whole
 	// timeout.
 	drainDeliveryTime = time.Second
-	// forgetDelay is how long a receipt stays before the sender has it forgotten. Forgetting raises the
+	// forgetDelay is how long a delivery record stays before the sender has it forgotten. Forgetting raises the
 	// receiver's floor to the message's stamp. After this delay, most messages that are in flight have later
 	// stamps, and so are not refused.
 	forgetDelay = 4 * time.Second
 	// stampLead is how far the new stamp of a refused message lies above the receiver's floor. A sender whose
 	// clock is ahead can raise that floor into the future, and each refused message then raises it by
-	// stampLead. That is less than the shortest wait before a receipt is forgotten, so the correct clocks
+	// stampLead. That is less than the shortest wait before a delivery record is forgotten, so the correct clocks
 	// catch up with the floor.
 	stampLead = forgetDelay / 4
 	// stampAgeMax limits the age of a sent message's stamp. The receiver's floor then tells when the last copy of a
@@ -96,7 +96,7 @@ func (r *Runner) send(ctx context.Context, d jobrow.Delivery, isRetry bool) (ack
 
 func (q *Queue) deliveryOf(messages []jobrow.Entry) jobrow.Delivery {
 	first := messages[0]
-	// The first receipt is due to be forgotten. Those that are nearly due join it, which saves calls and
+	// The first delivery record is due to be forgotten. Those that are nearly due join it, which saves calls and
 	// writes.
 	if first.Sent {
 		dueBy := time.Now().Add(forgetDelay / 2).UnixMilli()
@@ -113,7 +113,7 @@ func ackFits(a jobrow.Ack, d jobrow.Delivery) bool {
 		return false
 	case a.Applied == len(d.Messages):
 		return a.Failure == ""
-	// The receiver forgets all receipts of a delivery, or none.
+	// The receiver forgets all delivery records of a delivery, or none.
 	case d.IsForget:
 		return a.Applied == 0 && a.Failure != ""
 	}
@@ -121,7 +121,7 @@ func ackFits(a jobrow.Ack, d jobrow.Delivery) bool {
 }
 
 // record stores the outcome of a delivery in the sender's row. An applied message becomes sent, a message
-// whose receipt is forgotten is removed, and a refused message gets a higher stamp.
+// whose delivery record is forgotten is removed, and a refused message gets a higher stamp.
 func (q *Queue) record(ctx context.Context, d jobrow.Delivery, ack jobrow.Ack) error {
 	now := time.Now()
 	var amendments []jobrow.Amendment
@@ -151,7 +151,7 @@ func (q *Queue) record(ctx context.Context, d jobrow.Delivery, ack jobrow.Ack) e
 	return nil
 }
 
-// sentAmendment returns the amendment after which a message only waits for its receiver to forget the receipt.
+// sentAmendment returns the amendment after which a message only waits for its receiver to forget the delivery record.
 func sentAmendment(m jobrow.Entry, now time.Time) jobrow.Amendment {
 	sent := jobrow.Amendment{Token: m.Token, Sent: true, At: now.Add(forgetDelay).UnixMilli()}
 	if oldest := now.Add(-stampAgeMax).UnixMilli(); m.Stamp < oldest {

@@ -41,10 +41,10 @@ func TestMessage_LeavesOnlyFloor(t *testing.T) {
 		want(w, "deliveries", deliveries.Load(), 2)
 		want(w, "observed", len(w.observed(Done)), deliveryMax+1)
 		pass(forgetDelay - time.Millisecond)
-		want(w, "receipts", len(w.row(wallet).inbox().Records), deliveryMax+1)
+		want(w, "records", len(w.row(wallet).inbox().Records), deliveryMax+1)
 		w.send(wallet, 1)
 		pass(time.Millisecond)
-		want(w, "receipts after the first are due", len(w.row(wallet).inbox().Records), 1)
+		want(w, "records after the first are due", len(w.row(wallet).inbox().Records), 1)
 		want(w, "floor", w.row(wallet).inbox().Floor, stamp)
 		pass(forgetDelay)
 		sender := w.row(chat).header

@@ -14,7 +14,7 @@ import (
 // This file handles the failures of jobs and messages. There are two classes:
 //
 //   - The handler's own failure counts as an attempt. It doubles the entry's backoff, which the row stores.
-//   - After any other failure, as in an outage, the entry only waits. The lane retries within seconds, and the row
+//   - After any other failure, as in an outage, the entry only waits. The sequence retries within seconds, and the row
 //     changes only to show a new reason.
 
 const (
@@ -28,7 +28,7 @@ const (
 	errorBytesMax = 200
 )
 
-// history is what an activation knows about the first entry of a lane. The row may lack it: a write can fail,
+// history is what an activation knows about the first entry of a sequence. The row may lack it: a write can fail,
 // and the libraries do not report a job's error.
 type history struct {
 	token    string
@@ -135,7 +135,7 @@ func (a *attempt) failToWrite(ctx context.Context, err error) error {
 	return err
 }
 
-// pause reports a failure that does not count, and delays the lane's next attempt.
+// pause reports a failure that does not count, and delays the sequence's next attempt.
 func (a *attempt) pause(result Result, cause error) {
 	a.waits++
 	a.retryAt = retryTime(a.waits, waitMax)
@@ -156,12 +156,12 @@ func (a *attempt) postponeRoute(ctx context.Context) error {
 	return nil
 }
 
-// postponements returns the amendments that move the lane's other messages to a time. They cannot start earlier,
+// postponements returns the amendments that move the sequence's other messages to a time. They cannot start earlier,
 // but the key's alarm follows its earliest entry, and would keep firing.
 func (a *attempt) postponements(at int64) (amendments []jobrow.Amendment) {
 	a.queue.mu.Lock()
 	defer a.queue.mu.Unlock()
-	for _, e := range a.lane.entries {
+	for _, e := range a.sequence.entries {
 		if e.Token != a.entry.Token && e.At != at {
 			amendments = append(amendments, jobrow.Amendment{Token: e.Token, At: at})
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file keeps a copy of one key's jobs and messages, and sorts them into lanes. lane.go starts the lanes that
-// are due.
+// This file keeps a copy of one key's jobs and messages, and sorts them into sequences. sequence.go starts the
+// sequences that are due.
 
 // errCanceled is the cause in the context of a running job that was removed from its row.
 var errCanceled = errors.New("the job was canceled, replaced or deleted")
@@ -32,7 +32,7 @@ type Queue struct {
 
 	mu           sync.Mutex
 	entries      map[string]*entry // by token
-	routes       map[route]*lane
+	routes       map[route]*sequence
 	deliveries   int // the attempts of routes that have begun, and not ended
 	plans        int // counts the calls of plan, so that tests can limit them
 	stuckEntries int // counts the entries with a stuckCause
@@ -44,12 +44,12 @@ type Queue struct {
 // entry is the queue's copy of an [jobrow.Entry].
 type entry struct {
 	jobrow.Entry
-	lane  *lane // nil once the entry is removed
-	stuck stuckCause
+	sequence *sequence // nil once the entry is removed
+	stuck    stuckCause
 }
 
 // route identifies the messages of a key that share their deliveries. For each receiver, there is one route
-// for the pending messages, and one for the sent messages whose receipts the receiver has yet to forget. The
+// for the pending messages, and one for the sent messages whose delivery records the receiver has yet to forget. The
 // route of a job is the zero value.
 type route struct {
 	to     string
@@ -60,7 +60,7 @@ func (e *entry) route() route { return route{e.To, e.Sent} }
 
 // NewQueue returns the empty queue of an activation. Close it when the activation has ended.
 func (r *Runner) NewQueue(id placement.Identity, epoch placement.Epoch, key Key) *Queue {
-	q := &Queue{runner: r, id: id, epoch: epoch, key: key, entries: map[string]*entry{}, routes: map[route]*lane{}}
+	q := &Queue{runner: r, id: id, epoch: epoch, key: key, entries: map[string]*entry{}, routes: map[route]*sequence{}}
 	q.lifetime, q.endLifetime = context.WithCancel(context.Background())
 	q.draining, q.beginDraining = context.WithCancel(r.draining)
 	r.stuck.set(id, stuckKey{epoch: epoch}) // an earlier activation may have left a count
@@ -82,16 +82,16 @@ func (r *Runner) QueueOf(id placement.Identity) *Queue {
 // Report records a load or a write, and starts the entries that are due. Call it in the order of the writes,
 // and only once a write has succeeded. It does not block.
 //
-// It plans only the lanes of the reported entries. A key may have thousands of lanes, each of which causes
+// It plans only the sequences of the reported entries. A key may have thousands of sequences, each of which causes
 // reports, so a look at all of them would take quadratic time.
 func (q *Queue) Report(report jobrow.Report) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.repair.observe(report)
 	q.apply(report)
-	if e := q.entries[report.Updated]; e != nil && e.lane.handler != nil {
+	if e := q.entries[report.Updated]; e != nil && e.sequence.handler != nil {
 		select {
-		case e.lane.handler.updated <- struct{}{}:
+		case e.sequence.handler.updated <- struct{}{}:
 		default:
 		}
 	}
@@ -99,38 +99,38 @@ func (q *Queue) Report(report jobrow.Report) {
 
 // apply is Report for a caller that holds mu.
 func (q *Queue) apply(report jobrow.Report) {
-	var changed changedLanes
+	var changed changedSequences
 	removed := report.Removed
 	if report.IsWhole {
 		removed = q.missingFrom(report.Put)
-		// The lanes get their entries again, in the order of the header. A running job keeps running.
+		// The sequences get their entries again, in the order of the header. A running job keeps running.
 		for _, e := range q.entries {
-			e.lane.entries = nil
+			e.sequence.entries = nil
 		}
 	}
 	for _, token := range removed {
 		if e := q.entries[token]; e != nil {
-			changed.add(e.lane)
+			changed.add(e.sequence)
 			q.remove(e)
 		}
 	}
 	for _, stored := range report.Put {
 		q.put(stored, report.IsWhole, &changed)
 	}
-	for _, l := range changed {
-		l.isChanged = false
-		l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool { return e.lane != l })
-		q.plan(l)
+	for _, seq := range changed {
+		seq.isChanged = false
+		seq.entries = slices.DeleteFunc(seq.entries, func(e *entry) bool { return e.sequence != seq })
+		q.plan(seq)
 	}
 }
 
-// changedLanes lists the lanes that a report affects, each once.
-type changedLanes []*lane
+// changedSequences lists the sequences that a report affects, each once.
+type changedSequences []*sequence
 
-func (c *changedLanes) add(l *lane) {
-	if !l.isChanged {
-		l.isChanged = true
-		*c = append(*c, l)
+func (c *changedSequences) add(seq *sequence) {
+	if !seq.isChanged {
+		seq.isChanged = true
+		*c = append(*c, seq)
 	}
 }
 
@@ -148,26 +148,26 @@ func (q *Queue) missingFrom(header []jobrow.Entry) (missing []string) {
 	return missing
 }
 
-// remove drops an entry, and aborts it if it is a running job. Its lane still lists the entry.
+// remove drops an entry, and aborts it if it is a running job. Its sequence still lists the entry.
 func (q *Queue) remove(e *entry) {
-	if !e.IsMessage() && e.lane.cancel != nil {
-		e.lane.cancel(errCanceled)
+	if !e.IsMessage() && e.sequence.cancel != nil {
+		e.sequence.cancel(errCanceled)
 	}
 	q.setStuck(e, 0)
 	delete(q.entries, e.Token)
-	e.lane = nil
+	e.sequence = nil
 }
 
-// put adds or updates an entry. A message that has become sent changes its lane.
-func (q *Queue) put(stored jobrow.Entry, areLanesEmptied bool, changed *changedLanes) {
+// put adds or updates an entry. A message that has become sent changes its sequence.
+func (q *Queue) put(stored jobrow.Entry, areSequencesEmptied bool, changed *changedSequences) {
 	e := q.entries[stored.Token]
 	if e == nil {
 		e = &entry{}
 		q.entries[stored.Token] = e
 	} else {
-		changed.add(e.lane)
+		changed.add(e.sequence)
 	}
-	previous := e.lane
+	previous := e.sequence
 	e.Entry = stored
 	if e.Sent {
 		q.setStuck(e, 0)
@@ -176,19 +176,19 @@ func (q *Queue) put(stored jobrow.Entry, areLanesEmptied bool, changed *changedL
 	}
 	switch {
 	case e.IsMessage():
-		e.lane = q.laneOf(e.route())
+		e.sequence = q.sequenceOf(e.route())
 	case previous == nil:
-		e.lane = &lane{}
+		e.sequence = &sequence{}
 	}
-	if e.lane != previous || areLanesEmptied {
-		e.lane.entries = append(e.lane.entries, e)
-		changed.add(e.lane)
+	if e.sequence != previous || areSequencesEmptied {
+		e.sequence.entries = append(e.sequence.entries, e)
+		changed.add(e.sequence)
 	}
 }
 
-func (q *Queue) laneOf(r route) *lane {
+func (q *Queue) sequenceOf(r route) *sequence {
 	if q.routes[r] == nil {
-		q.routes[r] = &lane{route: r}
+		q.routes[r] = &sequence{route: r}
 	}
 	return q.routes[r]
 }
@@ -201,7 +201,7 @@ func (q *Queue) Close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, e := range q.entries {
-		e.lane.stopTimer()
+		e.sequence.stopTimer()
 	}
 	q.expireStuckCount()
 

@@ -25,14 +25,15 @@ var (
 // repair is the running repair of a queue. The queue's mutex guards it.
 type repair struct {
 	done chan struct{}
-	// held has the lanes that may start no attempt. A lane's channel is closed, and then nil, once its attempt has ended.
-	held map[*lane]chan struct{}
+	// held has the sequences that may start no attempt. A sequence's channel is closed, and then nil, once its attempt
+	// has ended.
+	held map[*sequence]chan struct{}
 
 	dropping  string // the token of the job that is being dropped
 	isDropped bool
 }
 
-// inRepair calls work once the queue has no other repair. It then lets the held lanes run again.
+// inRepair calls work once the queue has no other repair. It then lets the held sequences run again.
 func (q *Queue) inRepair(ctx context.Context, work func() error) error {
 	q.mu.Lock()
 	for q.repair != nil {
@@ -45,7 +46,7 @@ func (q *Queue) inRepair(ctx context.Context, work func() error) error {
 		}
 		q.mu.Lock()
 	}
-	r := &repair{done: make(chan struct{}), held: map[*lane]chan struct{}{}}
+	r := &repair{done: make(chan struct{}), held: map[*sequence]chan struct{}{}}
 	q.repair = r
 	q.mu.Unlock()
 
@@ -54,34 +55,34 @@ func (q *Queue) inRepair(ctx context.Context, work func() error) error {
 	defer q.mu.Unlock()
 	q.repair = nil
 	close(r.done)
-	for l := range r.held {
-		l.pausedUntil = 0
-		q.plan(l)
+	for seq := range r.held {
+		seq.pausedUntil = 0
+		q.plan(seq)
 	}
 	return err
 }
 
-// hold keeps a lane from starting an attempt until the repair has ended, and aborts its running one. It returns a channel
-// that is closed once that attempt has ended. The caller holds mu.
-func (r *repair) hold(l *lane) <-chan struct{} {
+// hold keeps a sequence from starting an attempt until the repair has ended, and aborts its running one. It returns a
+// channel that is closed once that attempt has ended. The caller holds mu.
+func (r *repair) hold(seq *sequence) <-chan struct{} {
 	ended := make(chan struct{})
-	r.held[l] = ended
-	if l.cancel != nil {
-		l.cancel(errRepaired)
+	r.held[seq] = ended
+	if seq.cancel != nil {
+		seq.cancel(errRepaired)
 	}
-	r.holds(l)
+	r.holds(seq)
 	return ended
 }
 
-// holds reports whether a lane is held, and signals if its attempt has ended. r may be nil.
-func (r *repair) holds(l *lane) bool {
+// holds reports whether a sequence is held, and signals if its attempt has ended. r may be nil.
+func (r *repair) holds(seq *sequence) bool {
 	if r == nil {
 		return false
 	}
-	ended, isHeld := r.held[l]
-	if ended != nil && l.cancel == nil {
+	ended, isHeld := r.held[seq]
+	if ended != nil && seq.cancel == nil {
 		close(ended)
-		r.held[l] = nil
+		r.held[seq] = nil
 	}
 	return isHeld
 }
@@ -126,18 +127,18 @@ func (q *Queue) Retry(ctx context.Context, s Selection, requested time.Time) (co
 	err := q.inRepair(ctx, func() error {
 		q.mu.Lock()
 		var attempts []<-chan struct{}
-		var aborted []*lane
+		var aborted []*sequence
 		for _, e := range q.entries {
 			if !s.Matches(&e.Entry) {
 				continue
 			}
-			if _, isHeld := q.repair.held[e.lane]; isHeld { // by another message of the route
+			if _, isHeld := q.repair.held[e.sequence]; isHeld { // by another message of the route
 				counts.Started++
 			} else if q.countRetry(&counts, e, s.Token != "", requested) {
-				if e.lane.cancel != nil {
-					aborted = append(aborted, e.lane)
+				if e.sequence.cancel != nil {
+					aborted = append(aborted, e.sequence)
 				}
-				attempts = append(attempts, q.repair.hold(e.lane))
+				attempts = append(attempts, q.repair.hold(e.sequence))
 			}
 		}
 		q.mu.Unlock()
@@ -149,12 +150,12 @@ func (q *Queue) Retry(ctx context.Context, s Selection, requested time.Time) (co
 		}
 
 		q.mu.Lock()
-		for _, l := range aborted {
-			l.history.hasOutcome = true // or the record of its start would make the job a suspect of a crash
+		for _, seq := range aborted {
+			seq.history.hasOutcome = true // or the record of its start would make the job a suspect of a crash
 		}
 		var amendments []jobrow.Amendment
-		for l := range q.repair.held {
-			amendments = append(amendments, l.advancements()...)
+		for seq := range q.repair.held {
+			amendments = append(amendments, seq.advancements()...)
 		}
 		q.mu.Unlock()
 		return q.amendAlone(ctx, amendments)
@@ -162,10 +163,10 @@ func (q *Queue) Retry(ctx context.Context, s Selection, requested time.Time) (co
 	return counts, err
 }
 
-// countRetry counts a selected entry, and reports whether its lane must be started. The caller holds mu.
+// countRetry counts a selected entry, and reports whether its sequence must be started. The caller holds mu.
 func (q *Queue) countRetry(counts *Retried, e *entry, isNamed bool, requested time.Time) (needsStart bool) {
-	isJob, handler := !e.IsMessage(), e.lane.handler
-	hasAttempt := e.lane.cancel != nil
+	isJob, handler := !e.IsMessage(), e.sequence.handler
+	hasAttempt := e.sequence.cancel != nil
 	awaitsItsTime := e.At > time.Now().UnixMilli() && !e.HasFailed() && e.Suspects == 0
 	switch {
 	case handler != nil && !handler.began.Before(requested):
@@ -187,10 +188,10 @@ func (q *Queue) countRetry(counts *Retried, e *entry, isNamed bool, requested ti
 	return false
 }
 
-// advancements returns the amendments that make all entries of a lane due. The caller holds mu.
-func (l *lane) advancements() (amendments []jobrow.Amendment) {
+// advancements returns the amendments that make all entries of a sequence due. The caller holds mu.
+func (seq *sequence) advancements() (amendments []jobrow.Amendment) {
 	now := time.Now().UnixMilli()
-	for _, e := range l.entries {
+	for _, e := range seq.entries {
 		if e.At > now {
 			amendments = append(amendments, jobrow.Amendment{Token: e.Token, At: now})
 		}
@@ -255,10 +256,10 @@ func (r *repair) observe(report jobrow.Report) {
 }
 
 // dropMessage marks a message as sent, and does not remove it. The receiver may have applied the message, and must then be
-// told to forget its receipt. That step also raises the receiver's floor, which refuses any late copy.
+// told to forget its delivery record. That step also raises the receiver's floor, which refuses any late copy.
 //
-// If that step is what fails, as when the receiver's kind does not exist, a second drop removes the entry. A receipt then
-// stays in the receiver's row, where it still keeps the message from being applied twice.
+// If that step is what fails, as when the receiver's kind does not exist, a second drop removes the entry. A delivery
+// record then stays in the receiver's row, where it still keeps the message from being applied twice.
 func (q *Queue) dropMessage(ctx context.Context, m jobrow.Entry) error {
 	q.mu.Lock()
 	e := q.entries[m.Token]
@@ -266,22 +267,22 @@ func (q *Queue) dropMessage(ctx context.Context, m jobrow.Entry) error {
 		q.mu.Unlock()
 		return ErrNoSuchEntry
 	}
-	l := e.lane
-	delivery := q.repair.hold(l) // or its failure could be stored after the drop
+	seq := e.sequence
+	delivery := q.repair.hold(seq) // or its failure could be stored after the drop
 	q.mu.Unlock()
 	if err := awaitAll(ctx, delivery); err != nil {
 		return err
 	}
 
 	q.mu.Lock()
-	hasArrived := e.lane != l
+	hasArrived := e.sequence != seq
 	drop := jobrow.Amendment{Token: m.Token, Remove: true}
 	if !m.Sent {
 		drop = sentAmendment(e.Entry, time.Now())
-		drop.At = time.Now().UnixMilli() // a late copy can apply until the receipt is forgotten
+		drop.At = time.Now().UnixMilli() // a late copy can apply until the delivery record is forgotten
 	}
 	// The messages behind this one have its backoff.
-	amendments := slices.DeleteFunc(l.advancements(), func(a jobrow.Amendment) bool { return a.Token == m.Token })
+	amendments := slices.DeleteFunc(seq.advancements(), func(a jobrow.Amendment) bool { return a.Token == m.Token })
 	q.mu.Unlock()
 	if hasArrived {
 		return ErrNoSuchEntry
@@ -298,7 +299,7 @@ func (q *Queue) Running() map[string]RunningJob {
 	defer q.mu.Unlock()
 	running := map[string]RunningJob{}
 	for _, e := range q.entries {
-		if call := e.lane.handler; call != nil {
+		if call := e.sequence.handler; call != nil {
 			running[jobrow.IdempotencyKey(e.Token)] = RunningJob{Since: call.began, Hangs: e.stuck&hangs != 0}
 		}
 	}

@@ -108,7 +108,7 @@ func TestDrop_FreesTheMessagesBehind(t *testing.T) {
 	})
 }
 
-func TestDrop_EndsReceiptOfArrivedMessage(t *testing.T) {
+func TestDrop_EndsRecordOfArrivedMessage(t *testing.T) {
 	runWorld(t, func(w *world) {
 		w.deliver = func(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) {
 			if ack, err := w.arrive(ctx, d); d.IsForget {
@@ -120,7 +120,7 @@ func TestDrop_EndsReceiptOfArrivedMessage(t *testing.T) {
 		want(w, "the error of the drop", w.drop(w.row("cart/1").sent[0].Token), nil)
 		pass(time.Minute)
 		want(w, "the received messages", len(w.row("wallet/1").received), 1)
-		want(w, "the receipts", len(w.row("wallet/1").inbox().Records), 0)
+		want(w, "the records", len(w.row("wallet/1").inbox().Records), 0)
 	})
 }
 

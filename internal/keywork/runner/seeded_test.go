@@ -160,9 +160,9 @@ func (w *world) checkJobs(key string) {
 
 func (w *world) checkMessages(receiver string) {
 	r := w.row(receiver)
-	// The drop of a message whose receipt cannot be ended leaves that receipt.
+	// The drop of a message whose delivery record cannot be ended leaves that delivery record.
 	isDropped := func(token string) bool { return w.dropOf(token) != notDropped }
-	want(w, "the receipts of "+receiver, len(slices.DeleteFunc(slices.Clone(r.inbox().Records), isDropped)), 0)
+	want(w, "the records of "+receiver, len(slices.DeleteFunc(slices.Clone(r.inbox().Records), isDropped)), 0)
 	for _, sender := range seededKeys {
 		var sent, received []string
 		for _, m := range w.row(sender).sent {

@@ -26,7 +26,7 @@ func TestSeededTiming(t *testing.T) {
 		"handler's bug":   (*round).handlersBug,
 		"stuck receiver":  func(r *round) { r.silence(func(int) string { return "item/troubled" }) },
 		"lost process":    func(r *round) { r.silence(func(i int) string { return fmt.Sprint("item/troubled", i) }) },
-		"full receipts":   (*round).fullReceipts,
+		"full records":    (*round).fullRecords,
 		"full slots":      (*round).rolloutWithFullSlots,
 		"moves":           (*round).moves,
 		"fan-out":         (*round).fanOut,
@@ -282,16 +282,16 @@ func (r *round) silence(receiverOf func(sender int) string) {
 	r.endTrouble(resumeDelayMax, func() { r.isSilent = false })
 }
 
-func (r *round) fullReceipts() {
-	setReceipts := func(count int) {
+func (r *round) fullRecords() {
+	setRecords := func(count int) {
 		r.add("item/troubled", 0, func(stored *row) {
 			stored.setInbox(func(x *inbox) { x.Records = make([]string, count) })
 		})
 	}
-	setReceipts(jobrow.DeliveryRecordsMax)
+	setRecords(jobrow.DeliveryRecordsMax)
 	r.sendToTroubledKey()
 	r.passBesideHealthyKeys(3*time.Minute + r.upTo(time.Minute))
-	setReceipts(0)
+	setRecords(0)
 	r.endTrouble(resumeDelayMax, func() { r.failuresLeft = 2 })
 }
 
@@ -349,7 +349,7 @@ func (r *round) fanOut() {
 }
 
 func (r *round) check() {
-	time.Sleep(resumeDelayMax) // for the receipts
+	time.Sleep(resumeDelayMax) // for the delivery records
 	var queues []*Queue
 	var entries, steps int
 	r.locked(func() {

@@ -64,8 +64,8 @@ func (a *attempt) markStuck(cause stuckCause, applies bool) {
 func (q *Queue) RunningSince(token string) time.Time {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if e := q.entries[token]; e != nil && e.lane.handler != nil {
-		return e.lane.handler.began
+	if e := q.entries[token]; e != nil && e.sequence.handler != nil {
+		return e.sequence.handler.began
 	}
 	return time.Time{}
 }

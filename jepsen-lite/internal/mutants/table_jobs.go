@@ -33,11 +33,11 @@ func mutantsOf(pkg, checker string, rules []jobRule) (list []Mutant) {
 var runnerRules = []jobRule{
 	{
 		"job-starts-early", "a job starts before its time", "TestJob_RunsAtItsTimeWithOneWrite",
-		"lane.go", "case due <= now:", "case true:",
+		"sequence.go", "case due <= now:", "case true:",
 	},
 	{
 		"job-without-timer", "a later job waits for an alarm", "TestJob_RunsAtItsTimeWithOneWrite",
-		"lane.go", "l.timer.Reset(delay)", "l.timer.Stop()",
+		"sequence.go", "seq.timer.Reset(delay)", "seq.timer.Stop()",
 	},
 	{
 		"first-attempt-stored", "each job costs a further write", "TestJob_RunsAtItsTimeWithOneWrite",
@@ -73,7 +73,7 @@ var runnerRules = []jobRule{
 	},
 	{
 		"retry-without-pause", "an outage is retried every 0.7 s", "TestJob_Backoff",
-		"lane.go", "max(a.retryAt.UnixMilli(), time.Now().Add(retryPause).UnixMilli())", "time.Now().Add(retryPause).UnixMilli()",
+		"sequence.go", "max(a.retryAt.UnixMilli(), time.Now().Add(retryPause).UnixMilli())", "time.Now().Add(retryPause).UnixMilli()",
 	},
 	{
 		"handler-backoff-short", "a handler's error repeats its side effect every 4 s", "TestJob_Backoff",
@@ -93,11 +93,11 @@ var runnerRules = []jobRule{
 	},
 	{
 		"unknown-job-runs", "a release runs a job whose name it lacks", "TestJob_UnknownNameWaits",
-		"lane.go", "case !q.key.HasJob(first.Name):", "case false:",
+		"sequence.go", "case !q.key.HasJob(first.Name):", "case false:",
 	},
 	{
 		"canceled-job-goes-on", "a canceled job is not aborted", "TestJob_Aborts",
-		"queue.go", "e.lane.cancel(errCanceled)", "_ = errCanceled",
+		"queue.go", "e.sequence.cancel(errCanceled)", "_ = errCanceled",
 	},
 	{
 		"abort-is-failure", "an aborted attempt is stored as a failure", "TestJob_Aborts",
@@ -105,7 +105,7 @@ var runnerRules = []jobRule{
 	},
 	{
 		"closed-queue-starts", "an activation that has ended starts a delivery", "TestQueue_ClosedStartsNothing",
-		"lane.go", "l.cancel != nil || q.lifetime.Err() != nil", "l.cancel != nil",
+		"sequence.go", "seq.cancel != nil || q.lifetime.Err() != nil", "seq.cancel != nil",
 	},
 	{
 		"jobs-unlimited", "any number of jobs run at once", "TestRunner_LimitsEachName",
@@ -151,16 +151,16 @@ var rowRules = []jobRule{
 		"entry.go", "max(atMs, time.Now().Add(RecoveryDelay).UnixMilli())", "atMs",
 	},
 	{
-		"floor-falls", "the receipt of an old message lowers the floor", "TestHeader_Receive",
+		"floor-falls", "the record of an old message lowers the floor", "TestHeader_Receive",
 		"header_receive.go", "max(next.floor, m.Stamp)", "m.Stamp",
 	},
 	{
-		"floor-before-receipt", "a message that has a receipt is refused", "TestHeader_Receive",
-		"header_receive.go", "Contains(receipts, m.Token):", "Contains(receipts, m.Token) && m.Stamp > h.floor:",
+		"floor-before-receipt", "a message that has a record is refused", "TestHeader_Receive",
+		"header_receive.go", "Contains(records, DeliveryRecord(m.Token)):", "Contains(records, DeliveryRecord(m.Token)) && m.Stamp > h.floor:",
 	},
 	{
-		"receipts-unlimited", "a key's receipts grow without a limit", "TestHeader_Receive",
-		"header_receive.go", "case len(receipts) >= DeliveryRecordsMax:", "case false:",
+		"receipts-unlimited", "a key's records grow without a limit", "TestHeader_Receive",
+		"header_receive.go", "case len(records) >= DeliveryRecordsMax:", "case false:",
 	},
 	{
 		"stamp-falls", "a late amendment lowers a message's stamp", "TestHeader_Amend",
@@ -175,19 +175,19 @@ var rowRules = []jobRule{
 var messageRules = []jobRule{
 	{
 		"message-without-receipt", "a message whose ack is lost is applied again", "TestSeeded",
-		"../jobrow/header_receive.go", "case slices.Contains(receipts, m.Token):", "case false:",
+		"../jobrow/header_receive.go", "case slices.Contains(records, DeliveryRecord(m.Token)):", "case false:",
 	},
 	{
-		"floor-not-checked", "a late copy is applied after its receipt is gone", "TestSeeded",
+		"floor-not-checked", "a late copy is applied after its record is gone", "TestSeeded",
 		"../jobrow/header_receive.go", "case m.Stamp <= h.floor:", "case false:",
 	},
 	{
-		"floor-not-raised", "a forgotten receipt leaves no floor", "TestSeeded",
+		"floor-not-raised", "a forgotten record leaves no floor", "TestSeeded",
 		"../jobrow/header_receive.go", "max(next.floor, m.Stamp)", "max(next.floor, 0)",
 	},
 	{
-		"receipt-stays", "a receiver keeps each receipt", "TestSeeded",
-		"../jobrow/header_receive.go", "return forgotten[token]", "return false",
+		"receipt-stays", "a receiver keeps each record", "TestSeeded",
+		"../jobrow/header_receive.go", "return forgotten[r]", "return false",
 	},
 	{
 		"message-overtakes", "a message is applied although an earlier one has failed", "TestSeeded",
@@ -198,7 +198,7 @@ var messageRules = []jobRule{
 		"delivery.go", "isApplied := i < ack.Applied;", "isApplied := i < ack.Applied || ack.Floor > 0;",
 	},
 	{
-		"removed-before-forget", "a sender removes a message whose receipt remains", "TestSeeded",
+		"removed-before-forget", "a sender removes a message whose record remains", "TestSeeded",
 		"delivery.go", "case isApplied && d.IsForget:", "case isApplied:",
 	},
 	{
@@ -206,16 +206,16 @@ var messageRules = []jobRule{
 		"delivery.go", "max(now.UnixMilli(), ack.Floor+stampLead.Milliseconds())", "now.UnixMilli()",
 	},
 	{
-		"forget-at-once", "a receipt is forgotten at once, so the floor refuses pending messages", "TestMessage_LeavesOnlyFloor",
+		"forget-at-once", "a record is forgotten at once, so the floor refuses pending messages", "TestMessage_LeavesOnlyFloor",
 		"delivery.go", "At: now.Add(forgetDelay).UnixMilli()", "At: now.UnixMilli()",
 	},
 	{
 		"delivery-unlimited", "a delivery has any number of messages", "TestMessage_LeavesOnlyFloor",
-		"lane.go", "min(len(l.entries), deliveryMax)", "len(l.entries)",
+		"sequence.go", "min(len(seq.entries), deliveryMax)", "len(seq.entries)",
 	},
 	{
 		"new-message-ends-backoff", "each new message repeats an earlier one that has failed", "TestMessage_FailureHoldsUpOnlyItsRoute",
-		"lane.go", "case due <= now:", "case min(due, last.At) <= now:",
+		"sequence.go", "case due <= now:", "case min(due, last.At) <= now:",
 	},
 	{
 		"waiting-messages-stay-due", "the messages behind a failed one keep the alarm due", "TestMessage_BehindFailedOneIsNotDue",
@@ -231,7 +231,7 @@ var messageRules = []jobRule{
 	},
 	{
 		"old-backoff-stays", "a message waits for the hour that an old row has", "TestMessage_EndsLongBackoff",
-		"lane.go", "if e.IsMessage() && e.At >", "if false && e.At >",
+		"sequence.go", "if e.IsMessage() && e.At >", "if false && e.At >",
 	},
 	{
 		"slow-delivery-keeps-slot", "a lost process delays all messages to its kind", "TestMessage_LimitsOpenDeliveries",
@@ -311,7 +311,7 @@ var repairRules = []jobRule{
 		"repair.go", "return r.isDropped, nil", "return true, nil",
 	},
 	{
-		"drop-keeps-receipt", "the receiver of a dropped message keeps its receipt", "TestDrop_EndsReceiptOfArrivedMessage",
+		"drop-keeps-receipt", "the receiver of a dropped message keeps its record", "TestDrop_EndsRecordOfArrivedMessage",
 		"repair.go", "if !m.Sent {", "if false {",
 	},
 	{
@@ -320,6 +320,6 @@ var repairRules = []jobRule{
 	},
 	{
 		"retry-is-a-crash", "a job that a retry has aborted becomes a suspect", "TestRetry_RestartsHungJob",
-		"repair.go", "l.history.hasOutcome = true", "l.history.hasOutcome = false",
+		"repair.go", "seq.history.hasOutcome = true", "seq.history.hasOutcome = false",
 	},
 }

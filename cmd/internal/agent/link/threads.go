@@ -26,7 +26,7 @@ const (
 // jobs, for example, do not keep messages from being received.
 type threadGroup struct {
 	callee    string        // for errors: the user's functions that the calls run
-	turns     chan struct{} // a semaphore of threadsMax; nil if the caller limits the calls itself
+	slots     chan struct{} // a semaphore of threadsMax; nil if the caller limits the calls itself
 	abandoned atomic.Int64
 
 	mu     sync.Mutex
@@ -35,14 +35,14 @@ type threadGroup struct {
 
 // keyShare limits the calls of a group for one key.
 type keyShare struct {
-	turns chan struct{} // a semaphore of keyThreadsMax
+	slots chan struct{} // a semaphore of keyThreadsMax
 	calls int           // that run or wait; guarded by the group's mutex
 }
 
 // newThreadGroups returns the group for each op that may run the user's code.
 func newThreadGroups() map[string]*threadGroup {
 	limited := func(callee string) *threadGroup {
-		return &threadGroup{callee: callee, turns: make(chan struct{}, threadsMax), shares: map[string]*keyShare{}}
+		return &threadGroup{callee: callee, slots: make(chan struct{}, threadsMax), shares: map[string]*keyShare{}}
 	}
 	deadlines := limited("on_deadline's")
 	return map[string]*threadGroup{
@@ -71,26 +71,26 @@ func (l *Link) awaitThread(ctx context.Context, op string) (finish func(), err e
 	if hung := g.abandoned.Load(); hung >= abandonedMax {
 		return nil, fmt.Errorf("%d threads of the State were told to stop, and still run: give %s own calls a timeout", hung, g.callee)
 	}
-	if g.turns == nil {
+	if g.slots == nil {
 		return func() {}, nil
 	}
-	return l.awaitTurn(ctx, g.turns)
+	return l.awaitSlot(ctx, g.slots)
 }
 
 // awaitThreadForKey is awaitThread for a call of which one key may get many at once.
 func (l *Link) awaitThreadForKey(ctx context.Context, op, key string) (finish func(), err error) {
 	g := l.threads[op]
-	if g == nil || g.turns == nil {
+	if g == nil || g.slots == nil {
 		return l.awaitThread(ctx, op)
 	}
 	share := g.countCalls(key, 1)
-	endTurn, err := l.awaitTurn(ctx, share.turns)
+	freeSlot, err := l.awaitSlot(ctx, share.slots)
 	if err != nil {
 		g.countCalls(key, -1)
 		return nil, err
 	}
 	leaveShare := func() {
-		endTurn()
+		freeSlot()
 		g.countCalls(key, -1)
 	}
 	freeThread, err := l.awaitThread(ctx, op)
@@ -110,7 +110,7 @@ func (g *threadGroup) countCalls(key string, delta int) *keyShare {
 	defer g.mu.Unlock()
 	share := g.shares[key]
 	if share == nil {
-		share = &keyShare{turns: make(chan struct{}, keyThreadsMax)}
+		share = &keyShare{slots: make(chan struct{}, keyThreadsMax)}
 		g.shares[key] = share
 	}
 	if share.calls += delta; share.calls == 0 {
@@ -119,11 +119,11 @@ func (g *threadGroup) countCalls(key string, delta int) *keyShare {
 	return share
 }
 
-// awaitTurn takes a place in a semaphore.
-func (l *Link) awaitTurn(ctx context.Context, turns chan struct{}) (finish func(), err error) {
+// awaitSlot takes a place in a semaphore.
+func (l *Link) awaitSlot(ctx context.Context, slots chan struct{}) (finish func(), err error) {
 	select {
-	case turns <- struct{}{}:
-		return func() { <-turns }, nil
+	case slots <- struct{}{}:
+		return func() { <-slots }, nil
 	case <-l.ctx.Done():
 		return nil, ErrClosed
 	case <-ctx.Done():

@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-func TestLanes_GrowWithTheRoundTrip(t *testing.T) {
+func TestSlots_GrowWithTheRoundTrip(t *testing.T) {
 	for roundTrip, want := range map[time.Duration]int{0: 1, 500 * time.Microsecond: 1, 20 * time.Millisecond: 20, time.Second: 32} {
-		if got := lanesAt(roundTrip); got != want {
-			t.Errorf("a round trip of %v: got %d lanes, want %d", roundTrip, got, want)
+		if got := slotsAt(roundTrip); got != want {
+			t.Errorf("a round trip of %v: got %d slots, want %d", roundTrip, got, want)
 		}
 	}
 }
 
-func TestLanes_StreamTakesTheEmptiest(t *testing.T) {
+func TestSlots_StreamTakesTheEmptiest(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, n *network) {
-		n.dialer.Lanes = func(net.Conn) int { return 3 }
+		n.dialer.Slots = func(net.Conn) int { return 3 }
 		var clients []*Stream
 		for range 6 {
 			client, _ := n.pair()
@@ -37,10 +37,10 @@ func TestLanes_StreamTakesTheEmptiest(t *testing.T) {
 	})
 }
 
-func TestLanes_DialReplacesOnlyItsOwnConnection(t *testing.T) {
+func TestSlots_DialReplacesOnlyItsOwnConnection(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, n *network) {
 		const count = 2 * triesMax
-		n.dialer.Lanes = func(net.Conn) int { return count }
+		n.dialer.Slots = func(net.Conn) int { return count }
 		for range count {
 			n.pair()
 		}
@@ -50,7 +50,7 @@ func TestLanes_DialReplacesOnlyItsOwnConnection(t *testing.T) {
 	})
 }
 
-func TestLanes_AreReleased(t *testing.T) {
+func TestSlots_AreReleased(t *testing.T) {
 	for name, use := range map[string]func(*network){
 		"closed stream": func(n *network) {
 			client, _ := n.pair()
@@ -69,7 +69,7 @@ func TestLanes_AreReleased(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T, n *network) {
 				use(n)
 				synctest.Wait()
-				if got := n.dialer.lanes.streams; len(got) > 0 {
+				if got := n.dialer.slots.streams; len(got) > 0 {
 					t.Errorf("got the counts %v, want none", got)
 				}
 			})

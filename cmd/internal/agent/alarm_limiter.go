@@ -15,7 +15,7 @@ const (
 	alarmHooksPause = time.Minute
 )
 
-// alarmTurns limits the concurrent alarm hooks of all kinds. Many alarms can be due at the same moment, and
+// alarmHookLimiter limits the concurrent alarm hooks of all kinds. Many alarms can be due at the same moment, and
 // their hooks must not occupy all threads of the service, which requests need too. The agent does not know
 // how many threads the service has, so the limit adapts:
 //
@@ -27,7 +27,7 @@ const (
 //   - A kind without a running hook may always start one, so that another kind's hooks cannot block it.
 //
 // It is safe for concurrent use.
-type alarmTurns struct {
+type alarmHookLimiter struct {
 	slowChecks func() int64
 
 	mu          sync.Mutex
@@ -44,50 +44,50 @@ type alarmWaiter struct {
 	granted chan struct{}
 }
 
-func newAlarmTurns(slowChecks func() int64) *alarmTurns {
-	return &alarmTurns{slowChecks: slowChecks, limit: alarmHooksBase, runningKind: map[string]int{}}
+func newAlarmHookLimiter(slowChecks func() int64) *alarmHookLimiter {
+	return &alarmHookLimiter{slowChecks: slowChecks, limit: alarmHooksBase, runningKind: map[string]int{}}
 }
 
 // await waits until a hook of the kind may run. Unless it returns an error, the caller must call finish
 // after the hook.
-func (t *alarmTurns) await(ctx context.Context, kind string) error {
+func (l *alarmHookLimiter) await(ctx context.Context, kind string) error {
 	w := &alarmWaiter{kind, make(chan struct{})}
-	t.update(func() { t.waiting = append(t.waiting, w) })
+	l.update(func() { l.waiting = append(l.waiting, w) })
 	select {
 	case <-w.granted:
 		return nil
 	case <-ctx.Done():
 	}
-	t.update(func() {
-		if i := slices.Index(t.waiting, w); i >= 0 {
-			t.waiting = slices.Delete(t.waiting, i, i+1)
-		} else { // the turn was granted just as ctx ended, so give it back
-			t.count(kind, -1)
+	l.update(func() {
+		if i := slices.Index(l.waiting, w); i >= 0 {
+			l.waiting = slices.Delete(l.waiting, i, i+1)
+		} else { // the slot was granted just as ctx ended, so give it back
+			l.count(kind, -1)
 		}
 	})
 	return context.Cause(ctx)
 }
 
-func (t *alarmTurns) finish(kind string, succeeded bool) {
-	t.update(func() {
-		t.count(kind, -1)
-		if succeeded && len(t.waiting) > 0 && !t.isPaused() {
-			t.limit++
+func (l *alarmHookLimiter) finish(kind string, succeeded bool) {
+	l.update(func() {
+		l.count(kind, -1)
+		if succeeded && len(l.waiting) > 0 && !l.isPaused() {
+			l.limit++
 		}
 	})
 }
 
 // update calls change under the mutex, and then lets as many waiting hooks run as the limit allows.
-func (t *alarmTurns) update(change func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.adjustLimit()
+func (l *alarmHookLimiter) update(change func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.adjustLimit()
 	change()
-	t.waiting = slices.DeleteFunc(t.waiting, func(w *alarmWaiter) bool {
-		if t.running >= t.limit && t.runningKind[w.kind] > 0 {
+	l.waiting = slices.DeleteFunc(l.waiting, func(w *alarmWaiter) bool {
+		if l.running >= l.limit && l.runningKind[w.kind] > 0 {
 			return false
 		}
-		t.count(w.kind, 1)
+		l.count(w.kind, 1)
 		close(w.granted)
 		return true
 	})
@@ -95,21 +95,21 @@ func (t *alarmTurns) update(change func()) {
 
 // adjustLimit lowers the limit if a health check has been slow since the last call, and resets the limit if
 // no hook is running.
-func (t *alarmTurns) adjustLimit() {
-	checks := t.slowChecks()
+func (l *alarmHookLimiter) adjustLimit() {
+	checks := l.slowChecks()
 	switch {
-	case checks != t.seenChecks && t.running > 0:
-		t.limit = min(t.limit, max(t.running/2, 1))
-		t.pausedUntil = time.Now().Add(alarmHooksPause)
-	case t.running == 0: // the next burst of alarms may have slower or faster hooks
-		t.limit, t.pausedUntil = alarmHooksBase, time.Time{}
+	case checks != l.seenChecks && l.running > 0:
+		l.limit = min(l.limit, max(l.running/2, 1))
+		l.pausedUntil = time.Now().Add(alarmHooksPause)
+	case l.running == 0: // the next burst of alarms may have slower or faster hooks
+		l.limit, l.pausedUntil = alarmHooksBase, time.Time{}
 	}
-	t.seenChecks = checks
+	l.seenChecks = checks
 }
 
-func (t *alarmTurns) isPaused() bool { return time.Now().Before(t.pausedUntil) }
+func (l *alarmHookLimiter) isPaused() bool { return time.Now().Before(l.pausedUntil) }
 
-func (t *alarmTurns) count(kind string, n int) {
-	t.running += n
-	t.runningKind[kind] += n
+func (l *alarmHookLimiter) count(kind string, n int) {
+	l.running += n
+	l.runningKind[kind] += n
 }

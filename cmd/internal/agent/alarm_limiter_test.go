@@ -8,21 +8,21 @@ import (
 )
 
 // One stall of an event loop must not make the next burst run one at a time.
-func TestAlarmTurns_ForgetsSlowCheckOnceIdle(t *testing.T) {
+func TestAlarmHookLimiter_ForgetsSlowCheckOnceIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slowChecks int64
-		turns := newAlarmTurns(func() int64 { return slowChecks })
+		limiter := newAlarmHookLimiter(func() int64 { return slowChecks })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := turns.await(ctx, "cart"); err != nil {
+		if err := limiter.await(ctx, "cart"); err != nil {
 			t.Fatal(err)
 		}
 		slowChecks++
-		turns.finish("cart", true)
+		limiter.finish("cart", true)
 
 		for i := range alarmHooksBase {
-			if err := turns.await(ctx, "cart"); err != nil {
-				t.Fatalf("got %d turns, want %d", i, alarmHooksBase)
+			if err := limiter.await(ctx, "cart"); err != nil {
+				t.Fatalf("got %d slots, want %d", i, alarmHooksBase)
 			}
 		}
 	})
