@@ -34,6 +34,13 @@ var forbidden = map[string][]string{
 	"lookupclient":          serverLayers,
 }
 
+// confined has the packages that only one directory may import. The logic for stored work would otherwise be written
+// again beside its host, once for Go services and once for the agent.
+var confined = map[string]string{
+	"internal/keywork/runner":   "internal/keywork",
+	"internal/keywork/jobcalls": "internal/keywork",
+}
+
 // layerOf returns the layer of a package, or "" if it has none.
 func layerOf(name string) (layer string) {
 	for _, l := range layers {
@@ -45,6 +52,9 @@ func layerOf(name string) (layer string) {
 }
 
 func mayImport(importer, imported string) bool {
+	if dir, ok := confined[imported]; ok && !strings.HasPrefix(importer+"/", dir+"/") {
+		return false
+	}
 	from, to := layerOf(importer), layerOf(imported)
 	return slices.Index(layers, to) <= slices.Index(layers, from) && !slices.Contains(forbidden[from], to)
 }
@@ -70,6 +80,9 @@ func TestImportDirectionsCanFail(t *testing.T) {
 		"raftnode/internal/api":  "lookupclient",
 		"raftnode":               "raftnode/raftnodetest",
 		"lookupclient":           "raftnode/internal/consensus/storage",
+
+		"cmd/internal/agent":   "internal/keywork/runner",
+		"lookupclient/service": "internal/keywork/jobcalls",
 
 		"raftnode/internal/consensus/raftgroup": "raftnode/internal/leader",
 		"raftnode/internal/leader/offer":        "raftnode/internal/peers/read",

@@ -15,6 +15,7 @@ func jobMutants() []Mutant {
 		mutantsOf("internal/keywork/runner", "requests", messageRules),
 		mutantsOf("internal/keywork/runner", "requests", repairRules),
 		mutantsOf("internal/keywork", "requests", postRules),
+		mutantsOf("internal/keywork", "requests", hostRules),
 		mutantsOf("internal/keywork/jobrow", "requests", rowRules),
 		mutantsOf("cmd/internal/agent", "requests", agentJobRules),
 	)
@@ -283,6 +284,17 @@ var postRules = []jobRule{
 	{
 		"delivery-escapes-html", "escapes make a delivery too large to arrive", "TestPost_DeliversFullHeader",
 		"jobrow/envelope.go", "EscapeForHTML(false)", "EscapeForHTML(true)",
+	},
+}
+
+var hostRules = []jobRule{
+	{
+		"job-before-table-check", "a member with a wrong table runs the jobs in that table", "TestQueue_RunsNothingBeforeTablesHavePassed",
+		"queue.go", "k.q.host.AwaitTables(ctx); err != nil", "ctx.Err(); err != nil",
+	},
+	{
+		"youngest-table-counts", "a new member with a wrong table passes its check", "TestCheckTables_OldestMemberDecides",
+		"tables.go", "cmp.Compare(a.Incarnation, b.Incarnation)", "cmp.Compare(b.Incarnation, a.Incarnation)",
 	},
 }
 
