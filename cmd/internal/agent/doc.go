@@ -8,6 +8,7 @@
 // Package routes finds a request's key, package service runs the processes, and package keys has one
 // record for each key. keys/release.go says why a key is released, and plan.go how long a stop takes.
 // Package link connects berth-state to the agent, and link_calls.go connects that to the member.
+// work.go and jobs.go give the States to the member's host of stored work, in package keywork.
 //
 // Within the limits of its [StopPlan], an agent that has its lease kills no service that makes
 // progress. If two wishes conflict, the earlier one wins:

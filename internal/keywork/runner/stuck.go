@@ -60,16 +60,6 @@ func (a *attempt) markStuck(cause stuckCause, applies bool) {
 	}
 }
 
-// RunningSince returns when the running attempt of a job has called its handler, or the zero time if none has.
-func (q *Queue) RunningSince(token string) time.Time {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if e := q.entries[token]; e != nil && e.sequence.handler != nil {
-		return e.sequence.handler.began
-	}
-	return time.Time{}
-}
-
 // reportHangs reports a job each time that its handler has run for stuckWait without an update. It returns once ctx
 // is done. It does not abort the job, which may only be slow: that is for [jobrow.Policy.Timeout].
 func (a *attempt) reportHangs(ctx context.Context, updated <-chan struct{}) {

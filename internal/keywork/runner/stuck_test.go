@@ -20,7 +20,7 @@ func TestStuck_JobThatHangs(t *testing.T) {
 		q.Report(jobrow.Report{Updated: token})
 		pass(stuckWait - time.Second)
 		w.wantStuck("within ten minutes of an update", 0)
-		want(w, "the start", q.RunningSince(token).Equal(began), true)
+		want(w, "the start", q.Running()[token].Since.Equal(began), true)
 
 		pass(time.Second)
 		w.wantStuck("after ten minutes", 1)

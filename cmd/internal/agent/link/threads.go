@@ -50,7 +50,7 @@ func newThreadGroups() map[string]*threadGroup {
 		OpVisit:    deadlines,
 		OpAmend:    limited("the database's"),
 		OpReceive:  limited("the messages'"),
-		OpRun:      {callee: "the jobs'"}, // see jobs.RunningMax
+		OpRun:      {callee: "the jobs'"}, // see jobrow.RunningMax
 	}
 }
 
