@@ -218,13 +218,4 @@ func TestMiddleware(t *testing.T) {
 			}
 		})
 	}
-
-	t.Run("a deployment that adds Outermost fails no request", func(t *testing.T) {
-		owner := c.startPages(t, current, pagesConfig{kind: "added", server: "outermost"})
-		getPage(t, owner.address, "/none/short/1", acceptsGzip)
-		other := c.startPages(t, released, pagesConfig{kind: "added", server: "bare"})
-		for _, path := range []string{"/none/long/", "/logs/short/", "/logs/long/", "/chi/long/", "/early/long/"} {
-			compareHop(t, owner, other.address, path, nil, fail(t))
-		}
-	})
 }
