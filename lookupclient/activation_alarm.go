@@ -66,6 +66,12 @@ type keyAlarm struct {
 	mayHaveDeadline bool
 }
 
+// beginStoredWork records that the activation is applying a message or running a job, until end is called.
+func (k *keyAlarm) beginStoredWork() (end func()) {
+	k.storedWork.Add(1)
+	return func() { k.storedWork.Add(-1) }
+}
+
 // newRequest returns the request for a call of Kind.Alarm. That call is not stuck until it has had its AlarmTimeout,
 // and the time to return.
 func (k *keyAlarm) newRequest() *gate.Request {

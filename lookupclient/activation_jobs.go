@@ -53,30 +53,14 @@ func (a *Activation) jobRow() keywork.Row {
 	return a.cell.jobRow()
 }
 
-// hostedKey implements [keywork.Key].
+// hostedKey implements [keywork.Key]. Its other methods are in activation_jobs_hold.go and activation_jobs_stop.go.
 type hostedKey struct{ a *Activation }
 
 func (k hostedKey) Placement() (placement.Identity, placement.Epoch) { return k.a.Identity, k.a.Epoch }
 
 // Lifetime avoids Activation.Context, which would turn off the default IdleTimeout. A key whose jobs only wait may
 // become idle.
-func (k hostedKey) Lifetime() context.Context { return privateActivation(k).Lifetime() }
-
-func (k hostedKey) Hold(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error {
-	return privateActivation(k).HoldForAttempt(ctx, isDelivery, work)
-}
-
-func (k hostedKey) Move(wakeAt time.Time) { privateActivation(k).MoveForJob(wakeAt) }
-
-func (k hostedKey) DrainWith(drain func() <-chan struct{}) {
-	limit := k.a.kind.jobStopTime()
-	if linked := k.a.host().config.linked; linked != nil {
-		limit = linked.jobStopTime
-	}
-	privateActivation(k).DrainJobsWith(drain, limit)
-}
-
-func (k hostedKey) BeginDelivery() (end func()) { return privateActivation(k).BeginStoredWork() }
+func (k hostedKey) Lifetime() context.Context { return k.a.scope.Context() }
 
 // Receive stores a delivery of messages. The caller must be a handler of the activation.
 func (p privateActivation) Receive(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) {

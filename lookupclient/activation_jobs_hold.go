@@ -14,10 +14,10 @@ import (
 //     share of the member's capacity. The alarm wakes the sender again, and leaves room when it does.
 //   - An alarm for its receiver's reply. The leader keeps a reserve of alarms for work that is already stored.
 
-// HoldForAttempt implements [jobs.Key.Hold]. It runs an attempt as a subscriber. A subscriber takes no turn, has no
+// Hold runs an attempt as a request of the activation. That request takes no turn, has no
 // HandlerTimeout, and keeps the activation from being idle only while it runs.
-func (p privateActivation) HoldForAttempt(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error {
-	a := p.a
+func (k hostedKey) Hold(ctx context.Context, isDelivery bool, work func(ctx context.Context) error) error {
+	a := k.a
 	if err := a.awaitConfirmation(ctx); err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (p privateActivation) HoldForAttempt(ctx context.Context, isDelivery bool, 
 	}
 	return a.serve(a.newRequest(ctx, spec), func(r *gate.Request, _ *Activation) error {
 		if !isDelivery {
-			defer p.BeginStoredWork()()
+			defer a.alarm.beginStoredWork()()
 		}
 		err := work(r)
 		if isDelivery && err == nil {
@@ -37,9 +37,4 @@ func (p privateActivation) HoldForAttempt(ctx context.Context, isDelivery bool, 
 	})
 }
 
-// BeginStoredWork records that the activation is applying a message or running a job, until end is called.
-// Meanwhile, its alarm may use the leader's reserve.
-func (p privateActivation) BeginStoredWork() (end func()) {
-	p.a.alarm.storedWork.Add(1)
-	return func() { p.a.alarm.storedWork.Add(-1) }
-}
+func (k hostedKey) BeginDelivery() (end func()) { return k.a.alarm.beginStoredWork() }

@@ -25,17 +25,22 @@ func (k *hostedKind) jobStopTime() time.Duration {
 	return max(k.StopTimeout-jobStopMargin, jobStopTimeMin)
 }
 
-// jobDrainer connects an activation to the queue of its jobs. [privateActivation.DrainJobsWith] describes the fields.
+// jobDrainer connects an activation to the queue of its jobs.
 type jobDrainer struct {
-	drain func() <-chan struct{}
-	limit time.Duration
+	drain func() <-chan struct{} // lets no job start; the channel is closed once none is running
+	limit time.Duration          // of the wait for that channel
 }
 
-// DrainJobsWith makes a graceful stop call drain, which is [jobs.Queue.Drain], and wait up to limit for its channel.
-// Call it before the queue gets its first report, because the stop may have begun already.
-func (p privateActivation) DrainJobsWith(drain func() <-chan struct{}, limit time.Duration) {
-	p.a.jobDrainer.Store(&jobDrainer{drain, limit})
-	if p.a.drainsJobs.Load() {
+// DrainWith makes a graceful stop call drain. Call it before the queue gets its first report, because the stop may have
+// begun already.
+func (k hostedKey) DrainWith(drain func() <-chan struct{}) {
+	a := k.a
+	limit := a.kind.jobStopTime()
+	if linked := a.host().config.linked; linked != nil {
+		limit = linked.jobStopTime
+	}
+	a.jobDrainer.Store(&jobDrainer{drain, limit})
+	if a.drainsJobs.Load() {
 		drain()
 	}
 }
@@ -43,7 +48,7 @@ func (p privateActivation) DrainJobsWith(drain func() <-chan struct{}, limit tim
 // drainJobs lets no further job start. It returns a channel that is closed once the running jobs have finished,
 // and the time that they get. The channel is nil if no job is running.
 func (a *Activation) drainJobs() (finished <-chan struct{}, limit time.Duration) {
-	// DrainJobsWith may run concurrently. It stores and loads in the opposite order, so one of the two calls drain.
+	// DrainWith may run concurrently. It stores and loads in the opposite order, so one of the two calls drain.
 	a.drainsJobs.Store(true)
 	drainer := a.jobDrainer.Load()
 	if drainer == nil {
@@ -78,10 +83,10 @@ func (a *Activation) spareJobs() {
 	}
 }
 
-// MoveForJob implements [jobs.Key.Move]. It first waits until the cluster has cordoned the member, because the
-// cluster could otherwise place the identity here again.
-func (p privateActivation) MoveForJob(wakeAt time.Time) {
-	a := p.a
+// Move gives up a key that has a due job on a leaving member. It first waits until the cluster has cordoned the member,
+// because the cluster could otherwise place the identity here again.
+func (k hostedKey) Move(wakeAt time.Time) {
+	a := k.a
 	ctx := a.scope.Context()
 	select {
 	case <-a.host().cordoned:

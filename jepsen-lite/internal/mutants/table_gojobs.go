@@ -32,7 +32,7 @@ func goJobMutants() []Mutant {
 		goJobMutant("job-without-alarm", "a write that lands late adds a job that nothing wakes", rows,
 			patch{row, "if change.AlarmMs != 0 {", "if false {"}),
 		goJobMutant("job-keeps-key-active", "a waiting job turns off the default IdleTimeout", rows,
-			patch{"lookupclient/activation_jobs.go", "return privateActivation(k).Lifetime()", "return k.a.Context()"}),
+			patch{"lookupclient/activation_jobs.go", "return k.a.scope.Context()", "return k.a.Context()"}),
 		goJobMutant("leave-aborts-jobs", "a rollout does not let running jobs finish", rows,
 			patch{"lookupclient/member_jobs.go", "stopTime == 0 || d.hasEnded", "true"}),
 		goJobMutant("senders-hold-alarms", "a receiver gets no alarm for its reply", "TestJobLimits_ReplyGetsAlarm",
