@@ -43,7 +43,7 @@ type staleResult struct {
 func newStaleLookups(c *Client, isUrgent func() bool) *staleLookups {
 	s := &staleLookups{client: c, isUrgent: isUrgent}
 	s.queue.Call, s.queue.SizeMax = s.lookUpAll, BatchMax
-	s.queue.Lane = &sharedcall.Lane{StallAfter: staleStallAfter}
+	s.queue.Serializer = &sharedcall.Serializer{StallAfter: staleStallAfter}
 	return s
 }
 

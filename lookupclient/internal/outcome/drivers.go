@@ -39,9 +39,6 @@ var readOnly = []string{"25006", "HY000 1290", "HY000 1836"}
 // IsReadOnly reports whether a connection leads to a server that accepts no writes, as after a switchover.
 func IsReadOnly(err error) bool { return hasCode(err, readOnly) }
 
-// IsLockTimeout reports whether PostgreSQL has stopped waiting for a lock.
-func IsLockTimeout(err error) bool { return hasCode(err, []string{"55P03"}) }
-
 // IsDuplicate reports whether PostgreSQL has rejected a table, a type or a key because it exists.
 func IsDuplicate(err error) bool { return hasCode(err, []string{"42P07", "42710", "23505"}) }
 

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Queue collects requests until its Lane is free. A request never waits for others to arrive.
+// Queue collects requests until its Serializer is free. A request never waits for others to arrive.
 // An idle Queue has no goroutine. It is safe for concurrent use.
 type Queue[In, Out any] struct {
 	// Call returns one result for each request, or an error for all. Its context has no values of the
@@ -20,8 +20,8 @@ type Queue[In, Out any] struct {
 	Call func(ctx context.Context, requests []In) ([]Out, error)
 	// SizeMax limits the requests of one call.
 	SizeMax int
-	// Lane must not be nil.
-	Lane *Lane
+	// Serializer must not be nil.
+	Serializer *Serializer
 
 	mu        sync.Mutex
 	waiting   []*request[In, Out] // unless it is empty, serve is scheduled
@@ -44,7 +44,7 @@ func (q *Queue[In, Out]) Do(ctx context.Context, in In) (out Out, err error) {
 	q.mu.Lock()
 	q.waiting = append(q.waiting, r)
 	if len(q.waiting) == 1 {
-		q.Lane.schedule(q.serve)
+		q.Serializer.schedule(q.serve)
 	}
 	q.mu.Unlock()
 
@@ -65,7 +65,7 @@ func (q *Queue[In, Out]) Bypass() (finish func(), ok bool) {
 	if q.isBypass || q.wasShared {
 		return nil, false
 	}
-	release, ok := q.Lane.TryHold()
+	release, ok := q.Serializer.TryHold()
 	if !ok {
 		return nil, false
 	}
@@ -90,7 +90,7 @@ func (q *Queue[In, Out]) take() (group []*request[In, Out]) {
 		}
 	}
 	if len(q.waiting) > 0 {
-		q.Lane.schedule(q.serve)
+		q.Serializer.schedule(q.serve)
 	}
 	q.wasShared = len(group) > 1
 	return group

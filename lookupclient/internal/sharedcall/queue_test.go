@@ -22,7 +22,7 @@ type echo struct {
 
 func newEcho(latency time.Duration) *echo {
 	e, start := &echo{}, time.Now()
-	e.SizeMax, e.Lane = 3, &Lane{StallAfter: 10 * time.Second}
+	e.SizeMax, e.Serializer = 3, &Serializer{StallAfter: 10 * time.Second}
 	e.Call = func(ctx context.Context, requests []int) ([]int, error) {
 		begin := time.Since(start)
 		ctxtime.Sleep(ctx, latency)
@@ -65,10 +65,10 @@ func TestQueue_SharesCalls(t *testing.T) {
 	})
 }
 
-func TestLane_QueuesTakeTurns(t *testing.T) {
+func TestSerializer_QueuesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backlog, other := newEcho(time.Second), newEcho(time.Second)
-		other.Lane = backlog.Lane
+		other.Serializer = backlog.Serializer
 		for n := range 8 {
 			backlog.start(t, n, time.Hour, nil)
 		}
