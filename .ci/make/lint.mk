@@ -35,7 +35,7 @@ lintpy: pytools # the part of lint that checks Python: ruff, and mypy in strict 
 	cd $(SERVICES) && ruff check --no-cache . && ruff format --no-cache --check .
 	cd $(SERVICES) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy */*.py
 	cd state/python && ruff check --no-cache . && ruff format --no-cache --check .
-	cd state/python && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy berth_state
+	cd state/python && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy berth_state tests
 	cd $(STATE) && ruff check --no-cache . && ruff format --no-cache --check .
 	cd $(STATE) && /usr/bin/python3 -m mypy --cache-dir $(CURDIR)/$(CACHE)/mypy */*.py
 	cd $(RELEASED) && ruff check --no-cache . && ruff format --no-cache --check .

@@ -87,6 +87,8 @@ test-faultapp: drivertools # a sample of the bugs that berth fault app must find
 	$(call strict,$(DRIVERS)) -timeout 20m -parallel 8 ./faultapp
 
 test-state: statetools ## Tests: run the part of test-system that tests the libraries for Node.js and Python on real databases, and installs them
+	cd state/node && npm test
+	cd state/python && /usr/bin/python3 -B -m unittest
 	$(call strict,$(DRIVERS)) -timeout 30m -parallel 12 ./state
 	$(call strict,deploy/tools) -tags system -run '^TestLibraries_' ./dist
 
