@@ -206,6 +206,36 @@ func testPurge(t *testing.T, site *site) {
 	claim(t, h.carts, "empty", epoch, "b")
 }
 
+// The purge runs in a transaction, so it keeps its locks for as long as it would on a large table.
+func TestPurge(t *testing.T) {
+	// SQLite has one writer at a time.
+	servers := slices.DeleteFunc(slices.Clone(stores), func(s subject) bool { return s.driver == "sqlite" })
+	runCases(t, servers, map[string]func(*testing.T, *site){"beside writes": testPurgeBesideWrites})
+}
+
+func testPurgeBesideWrites(t *testing.T, site *site) {
+	h := newHost(t, site.start(t))
+	_, err := h.add(t, "stored", "a")
+	check(t, err)
+	operator, err := site.admin.Conn(t.Context())
+	check(t, err)
+	defer operator.Close()
+	run := func(statement string) {
+		_, err := operator.ExecContext(t.Context(), statement)
+		check(t, err)
+	}
+	if site.driver == "mysql" {
+		run(manualBlock(t, "-- Before a purge"))
+	}
+	run("BEGIN")
+	defer run("ROLLBACK")
+	run(manualBlock(t, "-- Purge"))
+	run(manualBlock(t, "-- Purge the deleted receivers"))
+	if _, err := h.add(t, "stored", "b"); err != nil {
+		t.Errorf("a write during the purge: %v", err)
+	}
+}
+
 // Only a row that has nothing but an old floor may go.
 func testPurgeOfReceivers(t *testing.T, site *site) {
 	openWith[[]string](t, site, sqlstate.Options{})
