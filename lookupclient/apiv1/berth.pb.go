@@ -597,7 +597,7 @@ const (
 	Warning_REPLICATION_STALLED Warning_Code = 23
 	// An address that berth status was given does not respond to it. No server reports this code.
 	Warning_ADDRESS_UNREACHABLE Warning_Code = 24
-	// A server still has settings that an upgrade step replaces.
+	// A server still has the settings of an earlier berth init. Only servers of 0.15.0 report this code.
 	Warning_OUTDATED_SETTINGS Warning_Code = 30
 )
 
@@ -10650,7 +10650,7 @@ type Welcome struct {
 	// The cluster's servers, so that a member with one address can leave that server before its first
 	// Alive.
 	Servers *Servers `protobuf:"bytes,7,opt,name=servers,proto3" json:"servers,omitempty"`
-	// Always true. A member may wait for it before it sends AlarmReports.
+	// Always true.
 	KnowsAlarms bool `protobuf:"varint,60,opt,name=knows_alarms,json=knowsAlarms,proto3" json:"knows_alarms,omitempty"`
 	// Set if the lists have another digest than revocations_digest of the request.
 	Revocations *Revocations `protobuf:"bytes,61,opt,name=revocations,proto3" json:"revocations,omitempty"`

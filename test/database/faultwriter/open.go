@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
-	"reflect"
 
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -25,17 +24,9 @@ type store struct {
 	take                     func() (release func(), err error)
 }
 
-// useFunctions makes Claim and Write call the State's Store. It needs reflection, because this program is
-// also built with the last release, whose State has no such field.
+// useFunctions makes Claim and Write call the State's Store.
 func (s *store) useFunctions() {
-	field := reflect.ValueOf(s.State).Elem().FieldByName("Store")
-	if !field.IsValid() {
-		return
-	}
-	inner := field.Interface().(interface {
-		Claim(context.Context, placement.Identity, placement.Epoch) (int, error)
-		Write(context.Context, placement.Identity, placement.Epoch, int) (int, error)
-	})
+	inner := s.Store
 	s.Claim = inner.Claim
 	s.Write = func(ctx context.Context, id placement.Identity, epoch placement.Epoch, v int) error {
 		_, err := inner.Write(ctx, id, epoch, v)
