@@ -20,7 +20,7 @@ type tableScanner struct {
 }
 
 func (s tableScanner) ReadMark(ctx context.Context, name string) (sweep.Row, error) {
-	if err := s.db.Exec(ctx, s.table.claim, name, int64(0)); err != nil {
+	if err := s.db.Exec(ctx, s.table.claim, s.table.claimArgs(name, 0)...); err != nil {
 		return sweep.Row{}, err
 	}
 	r, err := sqlpool.Run(ctx, s.db, func(c sqlpool.Conn) (r record, err error) {

@@ -88,6 +88,9 @@ class PyMySQL(Driver):
 
     def execute(self, connection: Any, query: Query) -> Result:
         arguments = tuple(a.encode().hex() if isinstance(a, str) else a for a in query.arguments)
+        if query.statement == "claim":
+            identity, epoch = arguments
+            arguments = (identity, epoch, epoch)
         # Without decoders, a value arrives as bytes, and a number as a string.
         decoders, connection.decoders = connection.decoders, {}
         try:

@@ -2,6 +2,7 @@ package state
 
 import (
 	"database/sql"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -77,11 +78,19 @@ func startMariaDB(t testing.TB) *database {
 // mysqld is MySQL itself, which `make statetools` installs.
 var mysqld = proctest.RepoPath(".ci/cache/conda/bin/mysqld")
 
+// unprivilegedUser is a user of MySQL who has privileges only in the schema test.
+const unprivilegedUser = "app"
+
+const setupOfMySQL = `CREATE DATABASE test;
+CREATE USER %[1]s;
+GRANT CREATE, SELECT, INSERT, UPDATE ON test.* TO %[1]s;
+`
+
 func startMySQL(t *testing.T) *database {
 	dir := socketDir(t)
 	l := proctest.New(t)
 	command := proctest.MySQLCommand(mysqld, dir, "--user=root", "--log-error-verbosity=1",
-		"--skip-log-bin", "--performance-schema=OFF", "--auto-generate-certs=OFF",
+		"--skip-log-bin", "--auto-generate-certs=OFF",
 		"--innodb-redo-log-capacity=32M", "--innodb-flush-log-at-trx-commit=2", "--innodb-doublewrite=OFF")
 	install := l.Command("install", slices.Concat(command, []string{"--initialize-insecure"})...).Start()
 	<-install.Done() // it is slow on a busy machine
@@ -90,7 +99,7 @@ func startMySQL(t *testing.T) *database {
 	}
 
 	setup := filepath.Join(dir, "setup.sql")
-	l.Must(os.WriteFile(setup, []byte("CREATE DATABASE test;\n"), 0o644))
+	l.Must(os.WriteFile(setup, fmt.Appendf(nil, setupOfMySQL, unprivilegedUser), 0o644))
 	d := &database{socket: filepath.Join(dir, "socket"), user: "root"}
 	d.open(l, "mysql", "root@unix("+d.socket+")/test")
 	serve := []string{"--socket=" + d.socket, "--skip-networking", "--mysqlx=OFF", "--max-connections=500", "--init-file=" + setup}

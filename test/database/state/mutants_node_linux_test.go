@@ -19,7 +19,7 @@ var nodeMutants = []mutant{
 	{"unknown-completion", mysql2, "database.js", "!this.#driver.isConflict(error) || ", ""},
 	{"earlier-owner-claims", pg, "table.js", "BigInt(storedEpoch) > epoch", "false"},
 	{"earlier-owner-claims", pg, "postgres.js", " WHERE stored.epoch < excluded.epoch", ""},
-	{"earlier-owner-claims", mysql2, "mysql.js", "GREATEST(epoch, VALUES(epoch))", "VALUES(epoch)"},
+	{"earlier-owner-claims", mysql2, "mysql.js", "GREATEST(epoch, ", "("},
 	{"earlier-owner-writes", pg, "postgres.js", "epoch = $3", "epoch >= $3"},
 	{"earlier-owner-writes", mysql2, "mysql.js", "AND epoch = CAST", "AND epoch >= CAST"},
 	{"earlier-owner-writes", pg, "table.js", "count !== 1", "false"},

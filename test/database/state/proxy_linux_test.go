@@ -3,6 +3,7 @@ package state
 import (
 	"net"
 	"regexp"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,6 +23,9 @@ type proxy struct {
 	mu      sync.Mutex
 	clients []net.Conn
 	dead    map[net.Conn]death
+
+	isRecording bool
+	packets     []string // from the library
 }
 
 // death is how a connection fails once the library uses it. Until then, it looks healthy.
@@ -84,6 +88,7 @@ func (p *proxy) relay(client net.Conn, socket string) {
 			case forgotten:
 				_ = client.Close()
 			default:
+				p.keep(packet)
 				p.awaitRelease(packet, closed)
 				_, _ = server.Write(packet)
 			}
@@ -102,6 +107,27 @@ func eachPacket(from net.Conn, handle func([]byte)) {
 		}
 		handle(buffer[:n])
 	}
+}
+
+// record keeps the library's packets from now on.
+func (p *proxy) record() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isRecording = true
+}
+
+func (p *proxy) keep(packet []byte) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.isRecording {
+		p.packets = append(p.packets, string(packet))
+	}
+}
+
+func (p *proxy) recordedPackets() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.packets)
 }
 
 // awaitRelease returns immediately, unless the packet is the one to hold.

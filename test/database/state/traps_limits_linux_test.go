@@ -69,24 +69,29 @@ func timedOutStatement(variant, pattern string) func(*session) {
 	return func(s *session) {
 		s = s.another(variant)
 		s.add("a").wantItems("a")
-		lock, err := s.database.Begin()
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		defer func() { _ = lock.Rollback() }()
-		if _, err := lock.Exec("SELECT epoch FROM " + s.table + " FOR UPDATE"); err != nil {
-			s.t.Fatal(err)
-		}
-
-		writes := `SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'UPDATE _{table}%'`
-		if s.is(onMySQL) {
-			writes = `SELECT count(*) FROM information_schema.PROCESSLIST WHERE info LIKE 'UPDATE _{table}%'`
-		}
-		failed := s.add("lost")
-		s.eventually("the write has not reached the server", func() bool { return s.countOf(writes) == 1 })
-		failed.wantError(pattern)
-		s.eventually("the write is still on the server", func() bool { return s.countOf(writes) == 0 })
+		s.timeOutWrite(pattern)
 	}
+}
+
+// timeOutWrite lets a write wait for a lock until it fails, and checks that the server drops the statement.
+func (s *session) timeOutWrite(pattern string) {
+	lock, err := s.database.Begin()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer func() { _ = lock.Rollback() }()
+	if _, err := lock.Exec("SELECT epoch FROM " + s.table + " FOR UPDATE"); err != nil {
+		s.t.Fatal(err)
+	}
+
+	writes := `SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'UPDATE _{table}%'`
+	if s.is(onMySQL) {
+		writes = `SELECT count(*) FROM information_schema.PROCESSLIST WHERE info LIKE 'UPDATE _{table}%'`
+	}
+	failed := s.add("lost")
+	s.eventually("the write has not reached the server", func() bool { return s.countOf(writes) == 1 })
+	failed.wantError(pattern)
+	s.eventually("the write is still on the server", func() bool { return s.countOf(writes) == 0 })
 }
 
 func waitingCalls(s *session) {
