@@ -72,7 +72,7 @@ function eraseChat(chat, key, customer) {
 /** @type {MessageHandler<Part>} */
 const erasePart = (part, key) => key.delete();
 
-const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 3000 });
+const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 const chats = await State.open(pool, "chat", emptyChat, { jobs: { answer: { timeout: 60_000, run: answer } } });
 const parts = await State.open(pool, "part", emptyPart, { messages: { store: storePart, erase: erasePart } });
 const app = express().use(express.json({ limit: "4kb" }));

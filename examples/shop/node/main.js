@@ -21,7 +21,7 @@ function setting(name) {
 }
 
 const secret = setting("SHOP_SECRET");
-const pool = new pg.Pool({ connectionString: setting("DATABASE_URL"), connectionTimeoutMillis: 3000 });
+const pool = new pg.Pool({ connectionString: setting("DATABASE_URL") });
 const carts = await openCarts(pool);
 const orders = await openOrders(pool, httpProvider(setting("PROVIDER_URL")));
 const products = await openProducts(pool);

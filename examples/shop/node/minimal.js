@@ -8,7 +8,7 @@ const emptyCart = { items: [] };
 
 class Duplicate extends Error {}
 
-const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 3000 });
+const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 const carts = await State.open(pool, "cart", emptyCart);
 const app = express();
 

@@ -90,7 +90,7 @@ def erase_part(part: Part, key: Key, message: Message) -> None:
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     empty_chat: Chat = {"lines": [], "parts": 0, "answering": False}
     empty_part: Part = {"lines": []}
-    async with asyncpg.create_pool(os.environ["DATABASE_URL"], timeout=3) as pool:
+    async with asyncpg.create_pool(os.environ["DATABASE_URL"]) as pool:
         app.state.chats = await AsyncState.open(
             pool, "chat", empty_chat, jobs={"answer": with_policy(answer, timeout=60)}
         )

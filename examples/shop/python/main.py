@@ -27,7 +27,7 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     if not app.state.secret:
         raise ValueError("SHOP_SECRET is empty")
     async with (
-        asyncpg.create_pool(os.environ["DATABASE_URL"], timeout=3) as pool,
+        asyncpg.create_pool(os.environ["DATABASE_URL"]) as pool,
         httpx.AsyncClient(base_url=os.environ["AGENT_URL"], timeout=10) as agent,
         # The jobs that call the provider have a timeout of their own.
         httpx.AsyncClient(base_url=os.environ["PROVIDER_URL"], timeout=None) as provider,

@@ -18,7 +18,7 @@ class Duplicate(Exception):
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-    async with asyncpg.create_pool(os.environ["DATABASE_URL"], timeout=3) as pool:
+    async with asyncpg.create_pool(os.environ["DATABASE_URL"]) as pool:
         app.state.carts = await AsyncState.open(pool, "cart", {"items": []})
         yield
         await app.state.carts.close()

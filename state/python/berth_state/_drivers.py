@@ -5,15 +5,18 @@ bypasses those that convert texts or rows. It keeps the class of the cursors, wh
 """
 
 import math
+import socket
 from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
 from typing import Any
 
 from ._error import class_of, database_error
+from ._limits import TIMEOUT_SECONDS
 from ._log import logger
 from ._sql import MYSQL, MYSQL_LOCK_TIMEOUTS, POSTGRES, READS, number_arguments
 from ._steps import Query, Result
+from ._tcp import limit_silence
 
 POSTGRES_IDLE = 0  # libpq's PQTRANS_IDLE
 MYSQL_IN_TRANS = 1  # a flag of the server's status
@@ -29,6 +32,8 @@ class Driver:
 
     def prepare(self, connection: Any) -> None:
         connection.autocommit = True
+        with socket.fromfd(connection.fileno(), socket.AF_INET, socket.SOCK_STREAM) as duplicate:
+            limit_silence(duplicate)
 
     def execute(self, connection: Any, query: Query) -> Result:
         with connection.cursor() as cursor:
@@ -83,6 +88,8 @@ class PyMySQL(Driver):
     _has_warned = False
 
     def prepare(self, connection: Any) -> None:
+        if not self._has_longer_timeout(connection):
+            limit_silence(connection._sock)
         connection.autocommit(True)
         self._limit_waits_for_locks(connection)
 
@@ -106,6 +113,11 @@ class PyMySQL(Driver):
 
     def _sql_for(self, cursor: Any, query: Query) -> str:
         return MYSQL[query.statement].format(table=self._table)
+
+    def _has_longer_timeout(self, connection: Any) -> bool:
+        """Reports whether the application wants to wait longer than limit_silence would allow."""
+        timeouts = (getattr(connection, name, None) for name in ("_read_timeout", "_write_timeout"))
+        return any(seconds and seconds > TIMEOUT_SECONDS for seconds in timeouts)
 
     def _limit_waits_for_locks(self, connection: Any) -> None:
         """read_timeout only closes the socket, which a server that waits does not notice."""

@@ -15,6 +15,8 @@ var nodeMutants = []mutant{
 	{"key-comes-back", pg, "copies.js", "copy?.epoch === epoch ? copy : undefined", "copy"},
 	{"write-during-claim", pg, "table.js", "await this.#database.run(\"claim\", [identity, epoch]);\n    const { rows } = await this.#database.run(\"load\", [identity]);",
 		`const { rows } = await this.#database.run("load", [identity]); await this.#database.run("claim", [identity, epoch]); (rows[0] ??= ["1", "0"])[0] = String(epoch);`},
+	{"vanished-before-connect", pg, "postgres.js", "limitConnects(pool);", ""},
+	{"slow-login", pg, "postgres_connect.js", "socket.connecting && ", ""},
 	{"serialization-failure", pg, "postgres.js", `"40001", `, ""},
 	{"unknown-completion", mysql2, "database.js", "!this.#driver.isConflict(error) || ", ""},
 	{"earlier-owner-claims", pg, "table.js", "BigInt(storedEpoch) > epoch", "false"},

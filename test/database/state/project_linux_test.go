@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -12,8 +11,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/berth/berth/internal/proctest"
 )
@@ -130,25 +127,10 @@ func (p *project) survivesFailover() {
 	held.await()
 	// The hard case is a statement that the host has acknowledged, which Linux may delay by 200 ms.
 	time.Sleep(300 * time.Millisecond)
-	p.dropAllPackets()
+	p.network.dropAllPackets()
 
 	p.Await("a write after the failover", func() error {
 		_, err := p.request("POST", "after")
 		return err
 	})
-}
-
-// dropAllPackets makes the database's end of each open connection ignore even keepalives.
-func (p *project) dropAllPackets() {
-	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-	p.network.mu.Lock()
-	defer p.network.mu.Unlock()
-	for _, client := range p.network.clients {
-		socket, err := client.(*net.TCPConn).SyscallConn()
-		p.Must(err)
-		_ = socket.Control(func(fd uintptr) { // it fails for a closed connection
-			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
-		})
-		p.Must(err)
-	}
 }

@@ -6,8 +6,11 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/berth/berth/internal/proctest"
 )
@@ -15,6 +18,7 @@ import (
 // proxy is the network between a library and its database.
 type proxy struct {
 	t        testing.TB
+	listener *net.TCPListener
 	address  *net.TCPAddr
 	accepted atomic.Int64
 	relays   atomic.Int64                  // the connections that are still open
@@ -50,7 +54,7 @@ func newProxy(t testing.TB, d *database) *proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &proxy{t: t, address: listener.Addr().(*net.TCPAddr)}
+	p := &proxy{t: t, listener: listener.(*net.TCPListener), address: listener.Addr().(*net.TCPAddr)}
 	t.Cleanup(p.cut)
 	t.Cleanup(func() { _ = listener.Close() })
 	go func() {
@@ -168,6 +172,39 @@ func (p *proxy) killOpen(how death) {
 	p.dead = map[net.Conn]death{}
 	for _, client := range p.clients {
 		p.dead[client] = how
+	}
+}
+
+// dropAllPackets makes the database's end of each open connection ignore even keepalives.
+func (p *proxy) dropAllPackets() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, client := range p.clients {
+		p.control(client.(*net.TCPConn), attachDropFilter)
+	}
+}
+
+// dropNewConnections ignores each attempt to connect, until restore is called.
+func (p *proxy) dropNewConnections() (restore func()) {
+	p.control(p.listener, attachDropFilter)
+	return func() {
+		p.control(p.listener, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) })
+	}
+}
+
+func attachDropFilter(fd int) error {
+	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
+}
+
+// control calls set with a socket's descriptor, unless the socket is closed.
+func (p *proxy) control(socket syscall.Conn, set func(fd int) error) {
+	raw, err := socket.SyscallConn()
+	if err == nil {
+		_ = raw.Control(func(fd uintptr) { err = set(int(fd)) })
+	}
+	if err != nil {
+		p.t.Fatal(err)
 	}
 }
 

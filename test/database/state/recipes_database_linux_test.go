@@ -16,19 +16,19 @@ import (
 var driverSamples = map[string]func(t *testing.T, settings string) sample{
 	"pg": func(t *testing.T, settings string) sample {
 		s := expressSample(manualSection(t, "Express"))
-		s.code = replace(t, s.code, "connectionTimeoutMillis: 3000", settings)
+		s.code = replace(t, s.code, "DATABASE_URL }", "DATABASE_URL, "+settings+" }")
 		return s
 	},
 	"mysql2": func(t *testing.T, settings string) sample {
 		s := expressSample(manualSection(t, "Express"))
 		s.code = replace(t, s.code, `pg from "pg"`, `mysql from "mysql2"`)
 		s.code = replace(t, s.code, "new pg.Pool({ connectionString", "mysql.createPool({ uri")
-		s.code = replace(t, s.code, "connectionTimeoutMillis: 3000", settings)
+		s.code = replace(t, s.code, "DATABASE_URL }", "DATABASE_URL, "+settings+" }")
 		return s
 	},
 	"asyncpg": func(t *testing.T, settings string) sample {
 		s := fastAPISample(manualSection(t, "FastAPI"))
-		s.code = replace(t, s.code, "timeout=3", settings)
+		s.code = replace(t, s.code, ") as pool", ", "+settings+") as pool")
 		return s
 	},
 	"psycopg": func(t *testing.T, settings string) sample {

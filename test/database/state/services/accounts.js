@@ -14,7 +14,7 @@ import { State } from "berth-state";
  */
 
 const isRolledBack = Boolean(process.env.ROLLED_BACK);
-const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 3000 });
+const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 
 /** @type {(account: Account, key: Key, to: string, id: string) => void} */
 function send(account, key, to, id) {

@@ -20,7 +20,7 @@ async def work(job: Any) -> Change:
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-    async with asyncpg.create_pool(os.environ["DATABASE_URL"], min_size=1, timeout=3) as pool:
+    async with asyncpg.create_pool(os.environ["DATABASE_URL"], min_size=1) as pool:
         options = options_with(work)
         app.state.accounts = await AsyncState[Any].open(pool, "account", {"log": []}, **options)
         yield

@@ -3,7 +3,7 @@ import express from "express";
 import pg from "pg";
 import { State } from "berth-state";
 
-const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 3000 });
+const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 const carts = await State.open(pool, "cart", { items: /** @type {string[]} */ ([]) });
 const app = express().use(express.text({ type: "*/*" }));
 

@@ -11,14 +11,7 @@ Cart = dict[str, list[str]]
 
 app = Flask(__name__)
 url = os.environ["DATABASE_URL"]
-connect = partial(
-    psycopg.connect,
-    url,
-    connect_timeout=3,
-    tcp_user_timeout=10_000,
-    keepalives_idle=5,
-    keepalives_interval=2,
-)
+connect = partial(psycopg.connect, url, connect_timeout=3)
 carts = State[Cart](connect, "cart", {"items": []})
 
 

@@ -9,7 +9,7 @@ import { State } from "berth-state";
 
 const lifetimeMs = Number(process.env.LIFETIME_MS);
 const periodMs = lifetimeMs;
-const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 3000 });
+const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 const app = express().use(express.text({ type: "*/*" }));
 
 const carts = await State.open(pool, "cart", /** @type {Cart} */ ({ items: [], expires: null, outbox: [], expired: null }), {

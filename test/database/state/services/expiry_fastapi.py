@@ -31,7 +31,7 @@ async def expire(headers: Any, _: Cart) -> None:
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-    async with asyncpg.create_pool(os.environ["DATABASE_URL"], timeout=3) as pool:
+    async with asyncpg.create_pool(os.environ["DATABASE_URL"]) as pool:
         app.state.carts = await AsyncState[Cart].open(
             pool,
             "cart",

@@ -3,7 +3,7 @@ import pg from "pg";
 import { WebSocketServer } from "ws";
 import { State, StateError } from "berth-state";
 
-const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, connectionTimeoutMillis: 3000 });
+const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 const rooms = await State.open(pool, "room", { lines: /** @type {string[]} */ ([]) });
 const server = new WebSocketServer({ host: "127.0.0.1", port: Number(process.argv[2]) });
 const roomOf = new WeakMap();

@@ -35,14 +35,21 @@ def unusual_settings(session: Session, target: Target) -> None:
     session.pool = connect
 
 
-def kept_connection(session: Session, target: Target) -> None:
+def kept_connection(session: Session, target: Target, **settings: Any) -> None:
     """The application keeps using the last connection, as with Django's connection.connect()."""
 
     def connect() -> Any:
-        session.notes["kept"] = connector(target)()
+        session.notes["kept"] = connector(target, **settings)()
         return session.notes["kept"]
 
     session.pool = connect
+
+
+def own_tcp_timeout(session: Session, target: Target) -> None:
+    if target.driver == "pymysql":
+        kept_connection(session, target, read_timeout=60)
+    else:
+        kept_connection(session, target, tcp_user_timeout=60_000)
 
 
 def query_timeout(session: Session, target: Target) -> None:
@@ -149,6 +156,7 @@ VARIANTS: dict[str, Variant] = {
     "no-autocommit": no_autocommit,
     "unusual-settings": unusual_settings,
     "kept-connection": kept_connection,
+    "own-tcp-timeout": own_tcp_timeout,
     "query-timeout": query_timeout,
     "rejects-settings": rejects_settings,
     "own-decoder": own_decoder,
