@@ -39,7 +39,7 @@ func (h stateHost) newQueue(row keywork.Row) *keywork.Queue {
 
 // OpenQueue is newQueue for the agent.
 func (p privateActivation) OpenQueue() *keywork.Queue {
-	return p.a.host().workHost().OpenQueue(hostedKey{p.a}, p.a.jobRow())
+	return p.a.host().workHost().OpenQueue(hostedKey(p), p.a.jobRow())
 }
 
 // jobRow returns the row of an activation that has started, or nil if its kind has no jobs.
