@@ -75,7 +75,7 @@ func (r *Request) enqueue() (turn <-chan struct{}, err error) {
 		return nil, errIdleSender
 	case !takesTurn:
 	case g.calls.first == nil:
-		r.turnBegan = time.Now()
+		g.turnBegan = now()
 	case g.calls.first == caller || g.acting() == caller:
 		return nil, fmt.Errorf("%w: %v: a handler of a serial kind called its own identity", ErrDeadlock, r.owner.Identity())
 	case int(g.count) > config.MaxQueued && !isCleanup:
@@ -237,11 +237,10 @@ type QueueStatus struct {
 func (g *Gate) queueStatus() QueueStatus {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	running := g.calls.first
-	if running == nil {
+	if g.calls.first == nil {
 		return QueueStatus{}
 	}
-	return QueueStatus{TurnAge: time.Since(running.turnBegan), Waiting: int(g.count) - 1}
+	return QueueStatus{TurnAge: now() - g.turnBegan, Waiting: int(g.count) - 1}
 }
 
 // reportIfBusy reports a request that has got no turn, if the queue is the reason. r must have left the queue.

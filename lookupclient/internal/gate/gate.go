@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/berth/berth/lookupclient/internal/route"
 )
@@ -28,6 +29,7 @@ type Gate struct {
 	wakes      uint32 // counts the calls of RecordWake
 	// calls take turns: for a serial kind, only the first one runs. subscribers take none.
 	calls, subscribers requestList
+	turnBegan          time.Duration // of the first call, by the function now
 	closing            chan struct{} // nil until Closing is called
 	stuck              *stuckQueue   // nil unless requests wait for a handler that has timed out
 }

@@ -15,7 +15,6 @@ import (
 type turnState struct {
 	prev, next *Request      // nil once it has finished
 	turn       chan struct{} // non-nil while it is queued, yielded or ready; closed when that ends
-	turnBegan  time.Time     // of its latest turn
 
 	keepsTurn      bool // it yields only to ready requests
 	isReady        bool // its change has run, and it waits to return from Turn.Share
@@ -32,7 +31,6 @@ func (s *turnState) hasFinished() bool { return s.next == nil }
 // wake ends the wait of a request, if it is waiting.
 func (s *turnState) wake() {
 	if s.turn != nil {
-		s.turnBegan = time.Now()
 		s.isReady = false
 		close(s.turn)
 		s.turn = nil
@@ -41,10 +39,16 @@ func (s *turnState) wake() {
 
 // wakeFirst gives the turn to the first call, if that is waiting. The caller holds the mutex.
 func (g *Gate) wakeFirst() {
-	if first := g.calls.first; first != nil {
+	if first := g.calls.first; first != nil && first.turn != nil {
+		g.turnBegan = now()
 		first.wake()
 	}
 }
+
+var clockStart = time.Now()
+
+// now reads only the monotonic clock, which costs each request less than time.Now, and takes a third of the space.
+func now() time.Duration { return time.Since(clockStart) }
 
 // lastReady returns the last ready request, or the running one if none is ready.
 func (g *Gate) lastReady() *Request {
