@@ -18,6 +18,9 @@ import (
 // lingerTime is how long a closed stream waits for the peer to close it too. It is Linux's time for TCP.
 const lingerTime = time.Minute
 
+// updateGrace is how long a read that has its data may outlast its deadline, in order to send a window update.
+const updateGrace = time.Second
+
 // longAgo is a deadline that has passed.
 var longAgo = time.Unix(1, 0)
 
@@ -37,6 +40,7 @@ type Stream struct {
 
 	mu                          sync.Mutex
 	isClosed                    bool
+	isTaking                    bool // a read has found data, and is copying it
 	readDeadline, writeDeadline time.Time
 	afterClose                  func()
 }
@@ -65,20 +69,52 @@ func (s *Stream) Read(p []byte) (int, error) {
 	if err := s.check(&s.readDeadline); err != nil || len(p) == 0 {
 		return 0, s.describe("read", err)
 	}
-	n, err := s.raw.Read(p)
+	n, err := s.readRaw(p)
 	if n == 0 && s.session.broken.Err() != nil {
 		n, err = s.raw.Read(p) // the interrupt may have overtaken the last data
 	}
 	if n == 0 {
 		return 0, s.describe("read", s.explain(err))
 	}
-	// An error that comes with data concerns the window update. If the deadline has passed just then, yamux
-	// has lost the update, and the stream would stall later.
+	// An error that comes with data concerns the window update. If the connection has not taken that update within
+	// updateGrace, yamux has lost it, and the stream would stall later.
 	if errors.Is(err, yamux.ErrTimeout) && s.check(&s.readDeadline) == os.ErrDeadlineExceeded {
 		go func() { _ = s.raw.Reset() }()
 	}
 	return n, nil
 }
+
+// readRaw waits for data, and then copies it. After the copy, yamux may send a window update, which it discards if the
+// read's deadline has passed by then. So only the wait has the exact deadline.
+func (s *Stream) readRaw(p []byte) (int, error) {
+	if _, err := s.raw.Read(nil); err != nil {
+		return 0, err
+	}
+	s.setTaking(true)
+	defer s.setTaking(false)
+	return s.raw.Read(p)
+}
+
+func (s *Stream) setTaking(isTaking bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.isTaking = isTaking
+	isInterrupted := s.isClosed || s.session.broken.Err() != nil
+	if isNear(s.readDeadline) && !isInterrupted {
+		_ = s.setRawReadDeadline(s.readDeadline) // it cannot fail
+	}
+}
+
+// setRawReadDeadline passes a deadline to yamux. The caller holds mu.
+func (s *Stream) setRawReadDeadline(t time.Time) error {
+	if s.isTaking && isNear(t) {
+		t = time.Now().Add(updateGrace)
+	}
+	return s.raw.SetReadDeadline(t)
+}
+
+// isNear reports whether a deadline leaves less than updateGrace.
+func isNear(deadline time.Time) bool { return !deadline.IsZero() && time.Until(deadline) < updateGrace }
 
 // Write implements [net.Conn].
 func (s *Stream) Write(p []byte) (int, error) {
@@ -260,7 +296,7 @@ func (s *Stream) SetDeadline(t time.Time) error {
 
 // SetReadDeadline implements [net.Conn].
 func (s *Stream) SetReadDeadline(t time.Time) error {
-	return s.setDeadline(&s.readDeadline, t, s.raw.SetReadDeadline)
+	return s.setDeadline(&s.readDeadline, t, s.setRawReadDeadline)
 }
 
 // SetWriteDeadline implements [net.Conn].
