@@ -77,7 +77,7 @@ func (p *proxy) wantNoDeprecation(d *database, parts ...string) {
 // statementsOfMySQL returns the distinct statements in the recorded packets.
 func (p *proxy) statementsOfMySQL() (statements []string) {
 	const comQuery, comPrepare = 0x03, 0x16
-	for _, packet := range p.recordedPackets() {
+	for _, packet := range splitMySQLPackets(p.recordedPackets()) {
 		// A command has 3 bytes of length, the sequence number 0, and its type.
 		isCommand := len(packet) > 5 && packet[3] == 0
 		if isCommand && (packet[4] == comQuery || packet[4] == comPrepare) {
@@ -87,6 +87,20 @@ func (p *proxy) statementsOfMySQL() (statements []string) {
 	}
 	slices.Sort(statements)
 	return slices.Compact(statements)
+}
+
+// splitMySQLPackets separates the packets that have arrived in one read. That happens after the command that closes a
+// prepared statement, because that command has no response.
+func splitMySQLPackets(reads []string) (packets []string) {
+	const headerBytes = 4
+	for _, rest := range reads {
+		for len(rest) >= headerBytes {
+			length := int(rest[0]) | int(rest[1])<<8 | int(rest[2])<<16
+			end := min(headerBytes+length, len(rest))
+			packets, rest = append(packets, rest[:end]), rest[end:]
+		}
+	}
+	return packets
 }
 
 func warningsOf(t testing.TB, d *database, statement string) (warnings []string) {

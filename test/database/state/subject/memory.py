@@ -6,8 +6,8 @@ time.
 """
 
 import asyncio
-import os
 import resource
+import socket
 import sys
 from collections.abc import Iterator
 from functools import partial
@@ -21,7 +21,7 @@ from berth_state import AsyncState, State
 
 CALLERS = 256
 ROW = (1, 0, None)
-QUIET_SOCKET, _ = os.pipe()
+QUIET_SOCKET, QUIET_PEER = socket.socketpair()
 
 
 class EmptyConnection:
@@ -38,7 +38,7 @@ class EmptyConnection:
         return [ROW]
 
     def fileno(self) -> int:
-        return QUIET_SOCKET
+        return QUIET_SOCKET.fileno()
 
     def ignore(self, *_: object) -> None:
         pass
