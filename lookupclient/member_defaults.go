@@ -13,7 +13,7 @@ import (
 // activations.
 
 // Never turns off a timeout or a delay that has a default: [Kind.IdleTimeout], [Kind.HandlerTimeout],
-// [MemberConfig.HandOver], and the ShutdownDelay of package service.
+// [JobPolicy.Timeout], [MemberConfig.HandOver], and the ShutdownDelay of package service.
 const Never time.Duration = -1
 
 const (

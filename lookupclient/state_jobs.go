@@ -110,8 +110,9 @@ type Message[A any] struct {
 // second to an hour. A failing job is never discarded. To give up, check [Job.Attempt], and return a change
 // instead of an error. To choose the delay, return [RetryAfter].
 //
-// The job has no timeout, and a process runs up to 256 jobs with its kind and name at a time. [HandleJobWith]
-// changes both. A job that has run for ten minutes without a [Job.Update] is reported as stuck, and continues.
+// An attempt that has run for ten minutes without a [Job.Update] may hang, so it is aborted, and the next gets
+// twice as long. That does not raise [Job.Attempt]. A process runs up to 256 jobs with this kind and name at a
+// time. [HandleJobWith] changes both limits.
 //
 // Call HandleJob before the member joins. It calls [State.EnableJobs]. [Client.Join] returns [ErrInvalid] if
 // the name is registered twice, or exceeds 64 bytes.
@@ -122,7 +123,8 @@ func HandleJob[T, A any](s *State[T], name string, handle func(ctx context.Conte
 // JobPolicy has the settings of [HandleJobWith]. All are optional.
 type JobPolicy struct {
 	// Timeout limits each attempt, including the write of its result, and may be up to 24 hours. The handler's
-	// context then ends, the attempt can store nothing more, and it counts as a failure. Default: none.
+	// context then ends, the attempt can store nothing more, and it counts as a failure. A job with a
+	// Timeout is not aborted for running without an update. With [Never], an attempt may run for any time.
 	Timeout time.Duration
 	// MaxRunning is how many jobs with this name each process runs at a time for a kind, up to 4,096. The others
 	// wait, and their Timeout has not begun. A handler that ignores the end of its context does not count.

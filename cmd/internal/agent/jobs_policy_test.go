@@ -41,6 +41,22 @@ func TestJobs_PolicyOfHello(t *testing.T) {
 	})
 }
 
+func TestJobs_HungJobIsRestartedUnlessItOptsOut(t *testing.T) {
+	for policy, wantRuns := range map[link.Policy]int{{}: 2, {HasNoTimeout: true}: 1} {
+		runLab(t, func(l *lab) {
+			d := l.newJobsDatabase()
+			d.job = l.jobTakes("a1", time.Hour)
+			a, hello := d.newAgent("a1").start(), jobsState
+			hello.Policies = map[string]link.Policy{"work": policy}
+			s := a.openState("a1", hello, d.handle)
+			s.want("", link.OpServe, forRequest)
+			d.add(s, a.activate(&d.epochs, "1"), work, 0)
+			time.Sleep(11 * time.Minute)
+			l.wantCount("a1 run", wantRuns)
+		})
+	}
+}
+
 func TestJobs_RunHasTraceAndReplyHasDelay(t *testing.T) {
 	const traceParent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	runLab(t, func(l *lab) {

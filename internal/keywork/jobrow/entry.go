@@ -43,6 +43,8 @@ type Entry struct {
 	// Suspects is set while a recorded start of a job has no outcome. The lower it is, the more a crash
 	// would point at this job. See runner/suspects.go.
 	Suspects int `json:"suspects,omitempty"`
+	// Hangs counts the attempts of a job that were aborted because they seemed to hang. See runner/hang.go.
+	Hangs int `json:"hangs,omitempty"`
 	// TraceParent is the span of the change that has added the entry, as in the header of W3C Trace Context.
 	TraceParent string `json:"traceparent,omitempty"`
 
@@ -89,6 +91,7 @@ type Amendment struct {
 	Stamp  int64  `json:"stamp,omitempty"` // never lowers the stamp
 
 	FailedAt int64 `json:"failedAt,omitempty"`
+	Hangs    int   `json:"hangs,omitempty"`
 	Suspects *int  `json:"suspects,omitempty"` // a pointer to zero removes the entry's field
 }
 

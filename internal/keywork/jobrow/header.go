@@ -126,6 +126,9 @@ func (a Amendment) applyTo(e Entry) Entry {
 	if a.FailedAt != 0 {
 		e.FailedAt = a.FailedAt
 	}
+	if a.Hangs != 0 {
+		e.Hangs = a.Hangs
+	}
 	if a.Suspects != nil {
 		e.Suspects = *a.Suspects
 	}

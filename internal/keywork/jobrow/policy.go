@@ -17,9 +17,13 @@ const (
 	PolicyRunningMax = 4096
 )
 
+// NoTimeout is the [Policy.Timeout] of a job that is never aborted for its duration. It equals lookupclient.Never.
+const NoTimeout time.Duration = -1
+
 // Policy has the settings for the jobs of one kind and name. Zero selects the default of each.
 type Policy struct {
-	// Timeout limits each attempt, including the commit of its result. By default, there is no limit.
+	// Timeout limits each attempt, including the commit of its result. By default, an attempt is aborted only if
+	// it seems to hang.
 	Timeout time.Duration
 	// MaxRunning limits how many of the jobs run concurrently in one process. The default is [RunningMax].
 	MaxRunning int
@@ -28,8 +32,8 @@ type Policy struct {
 // Validate returns an error if a setting is out of range.
 func (p Policy) Validate() error {
 	switch {
-	case p.Timeout < 0 || p.Timeout > TimeoutMax:
-		return fmt.Errorf("the Timeout is %v: must be 0 to %v", p.Timeout, TimeoutMax)
+	case p.Timeout != NoTimeout && (p.Timeout < 0 || p.Timeout > TimeoutMax):
+		return fmt.Errorf("the Timeout is %v: must be 0 to %v, or Never", p.Timeout, TimeoutMax)
 	case p.MaxRunning < 0 || p.MaxRunning > PolicyRunningMax:
 		return fmt.Errorf("MaxRunning is %d: must be 0 to %d", p.MaxRunning, PolicyRunningMax)
 	}

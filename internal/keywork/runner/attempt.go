@@ -45,7 +45,7 @@ func (a *attempt) turnTo(e jobrow.Entry) {
 		// No earlier owner can have attempted a job that this activation has added.
 		a.history = history{token: e.Token, mayStartUnrecorded: e.WasAddedUnder(a.queue.epoch)}
 	}
-	a.tries = max(a.tries, e.Tries)
+	a.tries, a.hungAttempts = max(a.tries, e.Tries), max(a.hungAttempts, e.Hangs)
 }
 
 // runJob waits until the job may start, and runs it. A drain ends that wait.
@@ -93,7 +93,7 @@ func (a *attempt) runJob(ctx context.Context) error {
 		}
 	}
 	a.mayStartUnrecorded, a.hasOutcome = false, false
-	switch err = a.callHandler(ctx, policy.Timeout); {
+	switch err = a.callHandler(ctx, policy); {
 	case err == nil:
 		q.observe(a.entry, Attempt{Number: a.tries + 1, Result: Done, Took: a.took})
 	case ctx.Err() != nil:
@@ -140,8 +140,8 @@ func (a *attempt) recordStart(ctx context.Context, suspects int, hasKilled bool)
 	return nil
 }
 
-// callHandler runs the job. Meanwhile, it keeps the record of the start up to date, and reports if the job hangs.
-func (a *attempt) callHandler(ctx context.Context, timeout time.Duration) error {
+// callHandler runs the job. Meanwhile, it keeps the record of the start up to date, and watches whether the job hangs.
+func (a *attempt) callHandler(ctx context.Context, policy jobrow.Policy) error {
 	call := &handlerCall{dueAt: time.UnixMilli(a.entry.At), began: time.Now(), updated: make(chan struct{}, 1)}
 	a.setHandlerCall(call)
 	defer a.setHandlerCall(nil)
@@ -150,13 +150,18 @@ func (a *attempt) callHandler(ctx context.Context, timeout time.Duration) error 
 	defer watchers.Wait() // or one of their writes could overwrite the backoff or the error of a failure
 	running, setReturned := context.WithCancel(context.Background())
 	defer setReturned()
-	watchers.Go(func() { a.reportHangs(running, call.updated) })
+	abortable, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	watchers.Go(func() { a.watchForHang(running, call.updated, a.hangLimit(policy), abort) })
 	if a.isRecorded {
 		watchers.Go(func() { a.updateRecord(ctx, running.Done()) })
 	}
 
-	traced, span := a.queue.startSpan(ctx, a.entry, a.tries+1)
-	err := a.runWithin(traced, timeout)
+	traced, span := a.queue.startSpan(abortable, a.entry, a.tries+1)
+	err := a.runWithin(traced, policy.Timeout)
+	if hang, isAborted := context.Cause(abortable).(hangError); isAborted && err != nil {
+		err = hang
+	}
 	a.took = max(time.Since(call.began), 1)
 	endSpan(span, err)
 	return err

@@ -16,6 +16,8 @@ import (
 //   - The handler's own failure counts as an attempt. It doubles the entry's backoff, which the row stores.
 //   - After any other failure, as in an outage, the entry only waits. The sequence retries within seconds, and the row
 //     changes only to show a new reason.
+//
+// An attempt that was aborted because it seemed to hang is in neither class: see hang.go.
 
 const (
 	// The delay after a failure starts at a second, and doubles up to one of these limits. A job's is long, because
@@ -34,6 +36,8 @@ type history struct {
 	token    string
 	tries    int
 	failedAt int64 // zero until the entry has failed in this activation
+
+	hungAttempts int // see jobrow.Entry.Hangs
 
 	waits          int // in a row
 	reason         string
@@ -68,6 +72,9 @@ func (a *attempt) fail(ctx context.Context, cause error) error {
 	var suspects *int
 	if a.isRecorded || a.entry.Suspects > 0 {
 		suspects = new(0)
+	}
+	if errors.As(cause, new(hangError)) {
+		return a.countHang(ctx, cause, suspects)
 	}
 	if errors.As(cause, new(*jobrow.HandlerError)) {
 		return a.backOff(ctx, cause, suspects)

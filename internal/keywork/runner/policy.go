@@ -15,10 +15,10 @@ import (
 // the response of another service.
 const retryAfterMax = 24 * time.Hour
 
-// runWithin calls [Row.Run], and aborts that call after a timeout, unless the timeout is zero. That is a failure of
+// runWithin calls [Row.Run], and aborts that call after a timeout, if the job has one. That is a failure of
 // the handler, because the next attempt may repeat a side effect, and a job must be able to give up.
 func (a *attempt) runWithin(ctx context.Context, timeout time.Duration) error {
-	if timeout == 0 {
+	if timeout == 0 || timeout == jobrow.NoTimeout {
 		return a.queue.key.Run(ctx, a.entry.Token, a.tries+1)
 	}
 	late := fmt.Errorf("the job has not finished within its timeout of %v: %w", timeout, context.DeadlineExceeded)

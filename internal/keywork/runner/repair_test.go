@@ -54,6 +54,7 @@ func TestRetry_StartsOnlyFailedJobs(t *testing.T) {
 
 func TestRetry_RestartsHungJob(t *testing.T) {
 	runWorld(t, func(w *world) {
+		w.policy.Timeout = jobrow.NoTimeout
 		var starts atomic.Int64
 		w.job = func(ctx context.Context, e jobrow.Entry, attempt int) error {
 			starts.Add(1)

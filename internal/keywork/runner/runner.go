@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -78,7 +79,9 @@ func (a Attempt) Summary() string {
 	case a.Result == Waiting:
 		return "a job waits for a release that has its name"
 	case a.Err == errHangs:
-		return "a job is stuck in its handler; give it a timeout, or store its progress if it is only slow"
+		return "a job is stuck in its handler; if it is only slow, store its progress"
+	case errors.As(a.Err, new(hangError)):
+		return "a job is stuck in its handler, and will be restarted; if it is only slow, store its progress or give it a timeout"
 	case a.Result == Stuck && a.To != "":
 		return "a message is stuck, and holds up its sender's later ones to that key; fix its error in the receiver"
 	case a.Result == Stuck:

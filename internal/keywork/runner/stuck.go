@@ -1,8 +1,6 @@
 package runner
 
 import (
-	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -10,13 +8,11 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// This file finds the entries that need an operator: those that keep failing, and jobs that hang.
+// This file counts the entries that need an operator: those that keep failing, and the jobs that hang.go reports.
 
 // An entry is stuck if its next attempt is stuckWait or more after its first failure. A job is also stuck while its
 // handler has run for that long without an update.
 const stuckWait = 10 * time.Minute
-
-var errHangs = errors.New("an attempt has run for ten minutes without an update, and may hang")
 
 // isStuck reports whether the stored fields show that the entry keeps failing. They cannot show that a job hangs.
 func (e *entry) isStuck(now time.Time) bool {
@@ -57,27 +53,6 @@ func (a *attempt) markStuck(cause stuckCause, applies bool) {
 		q.setStuck(e, e.stuck|cause)
 	default:
 		q.setStuck(e, e.stuck&^cause)
-	}
-}
-
-// reportHangs reports a job each time that its handler has run for stuckWait without an update. It returns once ctx
-// is done. It does not abort the job, which may only be slow: that is for [jobrow.Policy.Timeout].
-func (a *attempt) reportHangs(ctx context.Context, updated <-chan struct{}) {
-	silence := time.NewTimer(stuckWait)
-	defer silence.Stop()
-	for isStored := false; ; silence.Reset(stuckWait) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-updated:
-			a.markStuck(hangs, false)
-		case <-silence.C:
-			a.markStuck(hangs, true)
-			a.queue.observe(a.entry, Attempt{Number: a.tries + 1, Result: Stuck, Err: errHangs})
-			if !isStored { // a listing reads only the rows
-				isStored = a.queue.amend(ctx, jobrow.Amendment{Token: a.entry.Token, Error: errHangs.Error()}) == nil
-			}
-		}
 	}
 }
 

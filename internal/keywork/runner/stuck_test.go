@@ -14,7 +14,7 @@ func (w *world) wantStuck(what string, count int) {
 
 func TestStuck_JobThatHangs(t *testing.T) {
 	runWorld(t, func(w *world) {
-		w.job = takes(time.Hour)
+		w.job, w.policy = takes(time.Hour), jobrow.Policy{Timeout: jobrow.NoTimeout}
 		began, token, q := time.Now(), w.schedule(chat, "work", 0), w.owner(chat).queue
 		pass(9 * time.Minute)
 		q.Report(jobrow.Report{Updated: token})

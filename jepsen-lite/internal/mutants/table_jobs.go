@@ -122,7 +122,11 @@ var runnerRules = []jobRule{
 	},
 	{
 		"hang-never-stuck", "a job that hangs raises no alert", "TestStuck_JobThatHangs",
-		"stuck.go", "silence.Reset(stuckWait)", "silence.Reset(100 * stuckWait)",
+		"hang.go", "silence.Reset(stuckWait)", "silence.Reset(100 * stuckWait)",
+	},
+	{
+		"hang-count-not-stored", "a slow job gets ten minutes again on each new owner", "TestHang_SlowJobFinishes",
+		"attempt.go", "max(a.hungAttempts, e.Hangs)", "max(a.hungAttempts, 0)",
 	},
 	{
 		"jobs-share-limit", "one slow job delays those with other names", "TestRunner_LimitsEachName",

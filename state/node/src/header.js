@@ -20,6 +20,7 @@ import { notStored } from "./error.js";
  * @property {string | undefined} [error]
  * @property {number | undefined} [failedAt]
  * @property {number | undefined} [suspects]
+ * @property {number | undefined} [hangs]
  * @property {string | undefined} [traceparent]
  * @property {string | undefined} [to]
  * @property {number | undefined} [stamp]
@@ -29,7 +30,7 @@ import { notStored } from "./error.js";
 /**
  * A change that the agent's runner makes to an entry, such as the record of a failed attempt.
  *
- * @typedef {Pick<Fields, "t" | "tries" | "error" | "failedAt" | "suspects" | "stamp" | "sent"> & { at?: number, remove?: boolean }} Amendment
+ * @typedef {Pick<Fields, "t" | "tries" | "error" | "failedAt" | "suspects" | "hangs" | "stamp" | "sent"> & { at?: number, remove?: boolean }} Amendment
  */
 
 /** Estimates of the memory that an entry needs besides its text, and that a delivery record needs. */
@@ -73,13 +74,14 @@ export class Entry {
   }
 
   /** @param {Amendment} amendment a field that it lacks stays as it is */
-  amended({ sent, at, tries, error, failedAt, suspects, stamp }) {
+  amended({ sent, at, tries, error, failedAt, suspects, hangs, stamp }) {
     const fields = this.fields();
     if (sent) Object.assign(fields, { sent, args: undefined, tries: undefined, error: undefined, failedAt: undefined });
     if (at) fields.at = at;
     if (tries) fields.tries = tries;
     if (error) fields.error = error;
     if (failedAt) fields.failedAt = failedAt;
+    if (hangs) fields.hangs = hangs;
     if (suspects !== undefined) fields.suspects = suspects || undefined; // zero removes the field
     // The stamp only rises. Otherwise an amendment that arrives late could put the message below its receiver's floor
     // again.

@@ -3,7 +3,7 @@
 import { inspect } from "node:util";
 import { HandlerError } from "./error.js";
 
-/** @typedef {{ timeoutMs: number | undefined, maxRunning: number | undefined }} Policy as the agent gets it */
+/** @typedef {{ timeoutMs?: number | undefined, hasNoTimeout?: true, maxRunning: number | undefined }} Policy as the agent gets it */
 
 // The same limits as in Go's package jobs.
 export const RUNNING_DEFAULT = 256;
@@ -55,12 +55,13 @@ export function parseJobWithPolicy(name, job) {
     throw new TypeError(`the job ${name} must be a function, or have only the function run, timeout and maxRunning: write { timeout: 60_000, async run(job) { ... } }`);
   }
   const { timeout, maxRunning } = job;
-  if (timeout !== undefined && !(typeof timeout === "number" && timeout > 0 && timeout <= TIMEOUT_MAX_MS)) {
-    throw new TypeError(`invalid timeout ${inspect(timeout)} of the job ${name}: pass milliseconds above 0, up to 24 hours`);
+  if (timeout !== undefined && timeout !== Infinity && !(typeof timeout === "number" && timeout > 0 && timeout <= TIMEOUT_MAX_MS)) {
+    throw new TypeError(`invalid timeout ${inspect(timeout)} of the job ${name}: pass milliseconds above 0, up to 24 hours, or Infinity`);
   }
   if (maxRunning !== undefined && !(Number.isInteger(maxRunning) && maxRunning >= 1 && maxRunning <= RUNNING_MAX)) {
     throw new TypeError(`invalid maxRunning ${inspect(maxRunning)} of the job ${name}: pass an integer from 1 to ${RUNNING_MAX}`);
   }
+  if (timeout === Infinity) return { run: job.run.bind(job), policy: { hasNoTimeout: true, maxRunning } };
   const hasPolicy = timeout !== undefined || maxRunning !== undefined;
   return { run: job.run.bind(job), policy: hasPolicy ? { timeoutMs: timeout && Math.ceil(timeout), maxRunning } : undefined };
 }

@@ -133,7 +133,7 @@ class Header:
             return
         if amendment.get("sent"):
             entry = without(entry, "args", "tries", "error", "failedAt") | {"sent": True}
-        for name in ("at", "tries", "error", "failedAt", "suspects"):
+        for name in ("at", "tries", "error", "failedAt", "suspects", "hangs"):
             if amendment.get(name):
                 entry[name] = amendment[name]
         if amendment.get("suspects") == 0:

@@ -13,7 +13,7 @@ from ._limits import JOB_TIMEOUT_SECONDS_MAX, POLICY_RUNNING_MAX, RETRY_AFTER_SE
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-# As the agent gets it: with "timeoutMs", "maxRunning" or both.
+# As the agent gets it: with "timeoutMs" or "hasNoTimeout", with "maxRunning", or with both.
 Policy = dict[str, int]
 
 
@@ -49,7 +49,9 @@ def with_policy(
     """Returns a function for the option jobs, as in jobs={"pay": with_policy(pay, timeout=60)}.
 
     timeout limits each attempt, including the write of its result, in seconds up to 24 hours. The
-    attempt is then canceled, can store nothing more, and counts as a failure. Default: none.
+    attempt is then canceled, can store nothing more, and counts as a failure. With math.inf, an
+    attempt may run for any time. By default, an attempt is canceled only if it seems to hang: after
+    ten minutes without job.update, and after twice as long each further time.
     max_running is how many jobs with this name each process runs at a time, up to 4,096. The others
     wait, and their timeout has not begun. A canceled attempt that is still running does not count.
     Default: 256.
@@ -58,10 +60,9 @@ def with_policy(
     """
     policy = dict(_policy_of(function))
     if timeout is not None:
-        seconds = _seconds_of(timeout)
-        if seconds is None or not 0 < seconds <= JOB_TIMEOUT_SECONDS_MAX:
-            raise TypeError(f"invalid timeout {timeout!r}: pass seconds above 0, up to 24 hours")
-        policy["timeoutMs"] = math.ceil(seconds * 1000)
+        policy.pop("timeoutMs", None)
+        policy.pop("hasNoTimeout", None)
+        policy |= _policy_for_timeout(timeout)
     if max_running is not None:
         if type(max_running) is not int or not 1 <= max_running <= POLICY_RUNNING_MAX:
             raise TypeError(
@@ -72,6 +73,17 @@ def with_policy(
     wrapped: partial[Any] = partial(function)
     vars(wrapped)["berth_policy"] = policy
     return cast(F, wrapped)
+
+
+def _policy_for_timeout(timeout: object) -> Policy:
+    seconds = _seconds_of(timeout)
+    if seconds == math.inf:
+        return {"hasNoTimeout": True}
+    if seconds is None or not 0 < seconds <= JOB_TIMEOUT_SECONDS_MAX:
+        raise TypeError(
+            f"invalid timeout {timeout!r}: pass seconds above 0, up to 24 hours, or math.inf"
+        )
+    return {"timeoutMs": math.ceil(seconds * 1000)}
 
 
 def policies_of(functions: Mapping[str, Callable[..., Any]]) -> dict[str, Policy]:

@@ -10,6 +10,7 @@ import (
 // jobPolicyTraps check a job's policy, the delay that it chooses, its token and its trace.
 var jobPolicyTraps = []trap{
 	{"job-policy-hello", all, withLink("jobs-policy", helloWithPolicy)},
+	{"job-policy-never", all, withLink("jobs-policy-never", helloWithoutTimeout)},
 	{"job-policy-invalid", all, refusesToOpen("jobs-policy-invalid", "TypeError: invalid timeout")},
 	{"job-policy-in-memory", pg | psycopg2 | asyncpg, policyInMemory},
 	{"job-retry-after", all, withJobs(choosesDelay)},
@@ -23,6 +24,10 @@ var retryInAMinute = step{"retryAfter", 60}
 
 func helloWithPolicy(d *timed) {
 	d.wantEqual("the policies", d.link().Policies, map[string]any{"hang": map[string]int{"timeoutMs": 50, "maxRunning": 1}})
+}
+
+func helloWithoutTimeout(d *timed) {
+	d.wantEqual("the policies", d.link().Policies, map[string]any{"hang": map[string]any{"hasNoTimeout": true, "maxRunning": 1}})
 }
 
 func policyInMemory(s *session) {

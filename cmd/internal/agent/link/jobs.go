@@ -33,6 +33,8 @@ func (s *Server) HasJob(kind, name string) bool {
 type Policy struct {
 	TimeoutMs  int64 `json:"timeoutMs,omitempty"`
 	MaxRunning int   `json:"maxRunning,omitempty"`
+	// HasNoTimeout is a field of its own, because an agent of 0.15.0 ignores it, and would reject a negative TimeoutMs.
+	HasNoTimeout bool `json:"hasNoTimeout,omitempty"`
 }
 
 // PolicyOf returns the policy of a kind's jobs with a name. If the service has no State with jobs yet, PolicyOf waits
@@ -52,6 +54,9 @@ func (s *Server) PolicyOf(ctx context.Context, kind, name string) (jobrow.Policy
 	}
 	sent := l.Policies[name]
 	policy := jobrow.Policy{Timeout: time.Duration(sent.TimeoutMs) * time.Millisecond, MaxRunning: sent.MaxRunning}
+	if sent.HasNoTimeout {
+		policy.Timeout = jobrow.NoTimeout
+	}
 	return policy, policy.Validate()
 }
 

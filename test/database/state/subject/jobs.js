@@ -129,6 +129,7 @@ export const variants = {
   "jobs-no-function": ({ options }) => { options.jobs = { work: "work" }; },
   "jobs-in-memory": withJobsAnd((session) => { session.pool = store; }),
   "jobs-policy": withPolicy(50),
+  "jobs-policy-never": withPolicy(Infinity),
   "jobs-policy-invalid": withPolicy(0),
   "jobs-policy-in-memory"(session, target) {
     session.pool = store;

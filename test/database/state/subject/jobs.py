@@ -258,6 +258,7 @@ VARIANTS: dict[str, Variant] = {
     "messages-without-key": lambda s, _: s.options.update(messages={"do": lambda cart, m: None}),
     "jobs-in-memory": with_jobs_and(lambda s, _: setattr(s, "pool", store)),
     "jobs-policy": with_jobs_and(partial(add_hanging_job, 0.05)),
+    "jobs-policy-never": with_jobs_and(partial(add_hanging_job, float("inf"))),
     "jobs-policy-invalid": with_jobs_and(partial(add_hanging_job, 0)),
     "jobs-policy-in-memory": with_jobs_and(add_hanging_job_in_memory),
     "jobs-and-deadline": with_jobs_and(deadlines.with_deadline),
