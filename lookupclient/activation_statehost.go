@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"time"
 
 	"github.com/berth/berth/internal/keywork/jobrow"
@@ -66,6 +67,7 @@ func newStateKind(k Kind, host *activationHost) *stateKind {
 		logger:       host.logger,
 		batchSizeMax: k.MaxQueued,
 		queueTimeout: k.QueueTimeout,
+		watchCopies:  make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
 		mayLoadJobs:  host.config.hasJobs() && k.Alarm != nil, // Join sets up both, if the State has jobs by then
 		canSend:      host.config.hasJobs() && host.config.post != nil,
 	}
@@ -107,6 +109,9 @@ func (h stateHost) turnOf(ctx context.Context) (turn *gate.Turn, inTurn bool) {
 	turn, inTurn = h.a.gate.TurnOf(ctx)
 	return turn, inTurn || (turn == nil && h.a.state() == stateDeactivating)
 }
+
+// recordRead makes the running handler keep its turn during its changes.
+func (h stateHost) recordRead() { h.a.gate.RecordRead() }
 
 // takeTurn waits for a turn, and calls work in it. Jobs use it for their writes. The turn does not count as a
 // use of the activation.

@@ -48,7 +48,7 @@
 //
 // A [State] keeps the value of each identity in your database. When an activation starts, the State claims
 // the identity's row: it records the activation's epoch there, so that no earlier owner can write, and loads
-// the value. [State.Get] then reads from memory. [State.Update] passes a copy of the value to your function,
+// the value. [State.Get] then copies it from memory. [State.Update] passes a copy to your function,
 // and keeps the result only once the database has stored it. So the next owner continues with every change
 // that has succeeded, even after a crash.
 //

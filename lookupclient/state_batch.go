@@ -19,11 +19,14 @@ import (
 // Changes run in the order of the calls, each at most once, and possibly on another caller's goroutine.
 // Only the later changes of its batch see a change before it is stored. After the write, the handlers
 // continue one by one in the same order, before any other request gets a turn. Each gets the value
-// after its own change.
+// after its own change, which it may modify.
 //
-// Unlike with Update, other requests change the value during the call, so:
-//   - Decide inside change, and hold no lock. What the handler has read before may have changed.
-//   - Inside change, read only v. [State.Get] lacks the earlier changes of the batch.
+// A handler that has called [State.Get] shares no write. Its change runs immediately, ahead of those that
+// wait, and so gets the value that the handler has read.
+//
+// Otherwise, other requests change the value during the call, so:
+//   - Decide inside change, and hold no lock.
+//   - Inside change, read only v. Get lacks the earlier changes of the batch.
 //   - Base no write on the result, which lacks the later changes of the batch. "If the room is now
 //     empty, Delete" would erase them. Set *v to the zero value inside change instead.
 //   - Make further changes with Batch too, if the handlers' order matters. Update keeps the turn, so
@@ -61,18 +64,28 @@ func (s *State[T]) batch(ctx context.Context, a *Activation, change rowEdit[T]) 
 	if turn == nil {
 		return s.update(ctx, a, change)
 	}
-	return cell.runInBatch(ctx, turn, change)
+	own := &batchedChange[T]{turn: turn, apply: change, followsRead: turn.HasRead(), needsCopy: true}
+	if own.followsRead {
+		cell.warnIfBusy(turn)
+	}
+	return cell.await(ctx, own)
 }
 
-// runInBatch queues the change of the handler that has the turn, and returns its result in the turn in which that
+// runInBatch is like [State.Batch] for the turn of a job. The caller must not modify the result.
+func (c *stateCell[T]) runInBatch(ctx context.Context, turn *gate.Turn, change rowEdit[T]) (T, error) {
+	return c.await(ctx, &batchedChange[T]{turn: turn, apply: change})
+}
+
+// await queues the change of the handler that has the turn, and returns its result in the turn in which that
 // handler continues. If no other request has run the change by the time the handler has the turn again, the handler
 // runs the batch itself.
-func (c *stateCell[T]) runInBatch(ctx context.Context, turn *gate.Turn, change rowEdit[T]) (zero T, _ error) {
+func (c *stateCell[T]) await(ctx context.Context, own *batchedChange[T]) (zero T, _ error) {
+	turn := own.turn
+	own.queuedAt, own.done = time.Now(), make(chan struct{})
 	// The change must not run yet. An Update could come before its write, or an alarm after its WakeBy.
-	own := &batchedChange[T]{turn: turn, apply: change, queuedAt: time.Now(), done: make(chan struct{})}
 	c.pending.push(own)
 	defer c.pending.remove(own) // Write may panic in an earlier batch
-	isDone := turn.Share(func(mayWrite bool) bool {
+	isDone := turn.Share(own.followsRead, func(mayWrite bool) bool {
 		for mayWrite && !own.isDone() {
 			mayWrite = c.runBatch(ctx, turn)
 		}
@@ -96,6 +109,10 @@ type batchedChange[T any] struct {
 	turn     *gate.Turn // of the caller
 	apply    rowEdit[T]
 	queuedAt time.Time
+	// followsRead indicates that the caller has decided from the stored value. So the change runs before all others
+	// that are pending. It also gets its own write, because its handler must continue before theirs.
+	followsRead bool
+	needsCopy   bool // the caller may modify the resulting value
 
 	done     chan struct{} // closed when the fields below are final
 	value    T
@@ -141,10 +158,14 @@ type changeQueue[T any] struct {
 func (q *changeQueue[T]) push(c *batchedChange[T]) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.changes = append(q.changes, c)
+	if c.followsRead {
+		q.changes = slices.Insert(q.changes, 0, c)
+	} else {
+		q.changes = append(q.changes, c)
+	}
 }
 
-// pop removes and returns the oldest change, or nil.
+// pop removes and returns the next change, or nil. isLast indicates that no further change may share its write.
 func (q *changeQueue[T]) pop() (c *batchedChange[T], isLast bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -154,7 +175,7 @@ func (q *changeQueue[T]) pop() (c *batchedChange[T], isLast bool) {
 	c = q.changes[0]
 	q.changes[0] = nil // or the array would retain its value
 	q.changes = q.changes[1:]
-	return c, len(q.changes) == 0
+	return c, len(q.changes) == 0 || c.followsRead
 }
 
 // remove reports whether c was still in the queue.

@@ -134,6 +134,9 @@ func (b *batch[T]) call(c *batchedChange[T], before T, v *T) {
 	b.runner.ActFor(c.turn, func() {
 		c.header, c.err = c.apply(v, b.latestHeader())
 		if c.err == nil {
+			c.err = b.cell.checkUnexported(before, *v)
+		}
+		if c.err == nil {
 			*v = b.cell.restoreKept(before, *v)
 		}
 	})
@@ -161,6 +164,9 @@ func (b *batch[T]) write(ctx context.Context) (err error) {
 	err = fmt.Errorf("write %v: %w: Write has panicked", b.activation.Identity, ErrOutcomeUnknown)
 	defer func() { b.finish(err) }()
 	b.last.value, err = b.cell.commit(ctx, b.written, b.last.header, true)
+	if b.last.needsCopy { // only the last value stays in memory, and each earlier one is already a copy
+		b.last.value = deepcopy.Of(b.last.value)
+	}
 	return err
 }
 

@@ -28,6 +28,9 @@ type Change[T any] = func(v *T, key *Key) error
 // messages. It has the rules and errors of Batch. If ctx has a sampled span, those jobs and messages continue
 // its trace.
 //
+// Requests that call Change concurrently share one write. If the handler has called [State.Get], no other update
+// comes between that call and its change. The caller may modify the returned value.
+//
 // A new job or message needs an alarm in the cluster, which wakes the key if its owner crashes. If the
 // cluster cannot set that alarm, Change stores nothing, and returns [ErrNotWritten].
 func (s *State[T]) Change(ctx context.Context, a *Activation, change Change[T]) (T, error) {

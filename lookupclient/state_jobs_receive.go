@@ -64,6 +64,9 @@ func (j *keyJobs[T]) applyMessage(before T, h *jobrow.Header, d jobrow.Delivery,
 	// The messages of a delivery share one write. As in a batch, the next message must see the value that a
 	// write would have kept. A value that cannot be stored must fail only this message, and not that write.
 	err = j.callJobCode(func() error {
+		if err := j.cell.checkUnexported(before, v); err != nil {
+			return err
+		}
 		stored, _, err := state.store().Preview(v)
 		if err == nil {
 			v = state.valueToKeep(j.cell.activation, v, stored)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/berth/berth/internal/keywork/jobrow"
 	"github.com/berth/berth/lookupclient/internal/deepcopy"
+	"github.com/berth/berth/lookupclient/internal/roundtrip"
 )
 
 // This file makes one attempt of a job: it calls the job's handler, and commits the handler's result.
@@ -52,7 +53,7 @@ func (j *keyJobs[T]) Run(ctx context.Context, token string, attempt int) (err er
 // key's move.
 func (j *keyJobs[T]) awaitHandler(ctx context.Context, entry *jobrow.Entry, attempt int) (Change[T], error) {
 	a := j.cell.activation
-	value, err := j.cell.state.Get(a)
+	value, err := j.cell.state.Peek(a)
 	if err != nil {
 		return nil, err
 	}
@@ -137,6 +138,9 @@ func (j *keyJobs[T]) commitResult(ctx context.Context, token string, result Chan
 	})
 	if errors.Is(err, errTokenGone) {
 		return false, nil
+	}
+	if errors.As(err, new(*roundtrip.DroppedError)) {
+		return false, &jobrow.HandlerError{Err: err}
 	}
 	if errors.Is(err, ErrNotWritten) && changed != nil {
 		// If the store cannot encode the value, the result itself is at fault, and not the database. So the

@@ -52,7 +52,9 @@ type stateKind struct {
 	queueTimeout time.Duration // Kind.QueueTimeout
 	mayLoadJobs  bool          // the member can run jobs, and the kind has an alarm to wake them
 	canSend      bool          // a service.Service runs the member, and delivers its messages
+	watchCopies  chan struct{} // a semaphore: see stateCell.copyForWatcher
 
 	keptResults         keptResults
+	warnedOfBusyReads   atomic.Bool
 	warnedOfDroppedData atomic.Bool
 }

@@ -1,14 +1,17 @@
 package lookupclient
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"reflect"
+
+	"github.com/berth/berth/lookupclient/internal/deepcopy"
 )
 
 // Watch yields the current value, and then the latest value after each change. If the loop is slower than the
 // changes, it skips values. Use Watch to stream the value to a client, or to wait for the result of a job or
-// the reply to a message. Do not modify what a value refers to.
+// the reply to a message. Each value is a copy, which the loop may modify.
 //
 // Unless the loop ends first, the last item has an error. That error wraps [ErrGone] once the activation
 // begins to stop, and is otherwise the cause of ctx. The handler should then return, because a stop waits for
@@ -43,12 +46,24 @@ func (s *State[T]) watch(ctx context.Context, a *Activation, yield func(T) bool)
 		if v == nil || reflect.DeepEqual(v, last) {
 			return written
 		}
-		last = v
-		if !yield(*v) {
+		var copied T
+		last, copied = cell.copyForWatcher(v)
+		if !yield(copied) {
 			return nil
 		}
 		return written
 	})
+}
+
+// copyForWatcher returns the latest value, which is no older than seen, and a copy of it.
+//
+// One write wakes all watchers. If many copied a large value concurrently, they would take all processors from the
+// requests. So they queue for half of the processors, and skip the values that are replaced meanwhile.
+func (c *stateCell[T]) copyForWatcher(seen *T) (latest *T, copied T) {
+	c.kind.watchCopies <- struct{}{}
+	defer func() { <-c.kind.watchCopies }()
+	latest = cmp.Or(c.value.Load(), seen)
+	return latest, deepcopy.Of(*latest)
 }
 
 // nextWrite returns a channel that is closed after the next write. All watchers share that channel, and a

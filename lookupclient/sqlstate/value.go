@@ -3,7 +3,6 @@ package sqlstate
 import (
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"reflect"
 	"strconv"
@@ -16,12 +15,13 @@ import (
 const ValueBytesMax = 1 << 20
 
 // ErrValue means that a value exceeds [ValueBytesMax] or 256 levels of nesting, cannot be encoded or decoded,
-// or would be altered by JSON.
+// or would be altered by JSON. That includes data in an unexported field, unless the field is a declared cache:
+// see [lookupclient.State.KeepWritten].
 //
 // It also means that a stored value has a higher [Options.Schema], or data in a field that the type
 // lacks. The stored value is unchanged. If it is the cause, its identity does not activate in this process
 // until you have repaired it.
-var ErrValue = errors.New("invalid value")
+var ErrValue = roundtrip.ErrValue
 
 // encode returns the column for v.
 //

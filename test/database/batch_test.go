@@ -19,7 +19,7 @@ import (
 // cachedList relies on each write to reset its length.
 type cachedList struct {
 	Items  []string
-	length int
+	length int `json:"-"`
 }
 
 // Each change of a batch gets the value that Update would give it, and a large one fails alone.

@@ -68,6 +68,20 @@ func testUnstorableResult(_ *testing.T, k *noteKey) {
 	k.wantRuns(2)
 }
 
+// A result or a message that would lose an unexported field fails as its handler would, and alone.
+func testUnexportedFieldOfJob(t *testing.T, k *noteKey) {
+	k.onWork(func(context.Context, *noteJob) (noteChange, error) {
+		return func(n *note, _ *jobKey) error { n.unstored = true; return nil }, nil
+	})
+	k.change(schedule(jobOptions{}))
+	k.awaitError("field unstored")
+
+	sender, receiver := k.newKey(t), k.newKey(t)
+	sender.change(send(receiver, "1", "set unstored"))
+	sender.awaitError("field unstored")
+	receiver.want(0, "1")
+}
+
 // alarm returns the time of the key's alarm, or the zero time.
 func (k *noteKey) alarm() time.Time {
 	k.t.Helper()

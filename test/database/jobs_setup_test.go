@@ -34,6 +34,7 @@ type note struct {
 	Lines    []string          `json:",omitempty"`
 	Deadline time.Time         `json:",omitzero"`
 	Receipts sqlstate.Receipts `json:",omitempty"`
+	unstored bool
 }
 
 type (
@@ -109,6 +110,7 @@ func (n *notary) withJobs() *release {
 	lookupclient.HandleJobWith(r.notes, "limited", lookupclient.JobPolicy{Timeout: time.Second}, work)
 	lookupclient.HandleMessage(r.notes, "add", func(v *note, key *jobKey, m lookupclient.Message[string]) error {
 		v.Lines = append(v.Lines, m.Args)
+		v.unstored = m.Args == "set unstored"
 		if receive := n.keyNamed(key.Identity().Key).receive.Load(); receive != nil {
 			return (*receive)(key, m)
 		}

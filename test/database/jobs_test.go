@@ -50,6 +50,7 @@ var timedRows = []jobRow{
 	{"kept-result", testKeptResult},
 	{"refused-result", testRefusedResult},
 	{"unstorable-result", testUnstorableResult},
+	{"unexported-field", testUnexportedFieldOfJob},
 	{"alarm-ends-with-entries", testAlarmEndsWithEntries},
 	{"deletion-empties-row", testDeletionEmptiesRow},
 	{"idle-delivery", testDeliveryThatAppliesNothing},

@@ -33,8 +33,8 @@ type (
 	cached struct {
 		Items []string
 		//lint:ignore U1000 fill sets it by reflection.
-		index map[string]int
-		Seen  opaque `json:"-"`
+		index map[string]int `json:"-"`
+		Seen  opaque         `json:"-"`
 	}
 	node struct {
 		Next     *node
@@ -66,7 +66,7 @@ var shapes = []shape{
 	{"cache", true, testShape[cached]},
 	{"nested-cache", true, testShape[map[string][]*cached]},
 	{"ambiguous", true, testShape[ambiguous]},
-	{"embedded-cache", true, testShape[struct {
+	{"embedded-unexported", false, testShape[struct {
 		opaque
 		Tags map[string]struct{}
 	}]},

@@ -5,6 +5,7 @@ import (
 	"math/big"
 	"net/netip"
 	"reflect"
+	"strconv"
 	"testing"
 	"time"
 
@@ -84,5 +85,31 @@ func TestOf_ReferencesToOneAddress(t *testing.T) {
 		if pair[0] != pair[1] || pair[0] == p {
 			t.Errorf("pair %d: got %v, want twice the same copy of %p", i, pair, p)
 		}
+	}
+}
+
+// BenchmarkOf copies values of about 2 KB of JSON.
+func BenchmarkOf(b *testing.B) {
+	type item struct {
+		SKU, Name       string
+		Quantity, Cents int
+		Added           time.Time
+	}
+	type cart struct {
+		Count  int
+		Items  []item
+		ByName map[string]*item
+	}
+	byName := map[string]*item{}
+	for i := range 20 {
+		byName[strconv.Itoa(i)] = &item{}
+	}
+	for name, v := range map[string]cart{"slice": {Items: make([]item, 20)}, "map-of-pointers": {ByName: byName}} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				Of(v)
+			}
+		})
 	}
 }

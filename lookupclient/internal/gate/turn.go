@@ -17,6 +17,7 @@ type turnState struct {
 	turn       chan struct{} // non-nil while it is queued, yielded or ready; closed when that ends
 
 	keepsTurn      bool // it yields only to ready requests
+	hasRead        bool // it has read the value since it began, or was last parked
 	isReady        bool // its change has run, and it waits to return from Turn.Share
 	isParked       bool
 	hasYielded     bool
@@ -84,6 +85,16 @@ func (g *Gate) HasWakeSinceYield() bool {
 	return r != nil && r.hasYielded && r.wakesAtYield != g.wakes
 }
 
+// RecordRead records that the running handler has read the value, and may base a change on that. A read from
+// outside the turns counts for the running handler too, which costs that handler only its shared write.
+func (g *Gate) RecordRead() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if r := g.calls.first; r != nil {
+		r.hasRead = true
+	}
+}
+
 // Turn is a request as a stored value sees it: a handler that has the turn, or has given it up for a while.
 type Turn Request
 
@@ -106,15 +117,26 @@ func (g *Gate) TurnOf(ctx context.Context) (_ *Turn, inTurn bool) {
 	return nil, g.calls.first != nil && !isSubscriber
 }
 
+// HasRead reports whether [Gate.RecordRead] was called in a turn of t.
+func (t *Turn) HasRead() bool {
+	t.gate.mu.Lock()
+	defer t.gate.mu.Unlock()
+	return t.hasRead
+}
+
+// CountWaiting returns how many requests wait behind t, which has the turn.
+func (t *Turn) CountWaiting() int { return t.gate.countCalls() - 1 }
+
 // Share lets the waiting requests take their turns, so that their changes can join the write of t. The change of t
 // must already be queued. Share then calls finish, which gets that change written, and reports whether the change
 // has an outcome. hasTurn is false if the handler has left the call to another goroutine, and has returned.
+// With keepsTurn, no waiting request runs before finish.
 //
 // Share returns the result of finish, in the turn in which the handler continues. The handler's timeout does not
 // count the time until then.
-func (t *Turn) Share(finish func(hasTurn bool) bool) bool {
+func (t *Turn) Share(keepsTurn bool, finish func(hasTurn bool) bool) bool {
 	r := (*Request)(t)
-	yields := r.mayYield()
+	yields := !keepsTurn && r.mayYield()
 	if isNested := len(route.Turns(r.Parent)) > 0; isNested {
 		// The caller of r holds the turn of another identity. A waiting request may call that identity, and
 		// would then wait for r, while r waits for that request.
@@ -129,7 +151,7 @@ func (t *Turn) Share(finish func(hasTurn bool) bool) bool {
 	if !finish(hasTurn) {
 		return false
 	}
-	// A request that has kept its turn has run the earlier changes before its own. Their handlers continue first.
+	// A request that has kept its turn continues after the handlers of the changes that have run before its own.
 	if !yields {
 		r.yieldToReady()
 	}
@@ -246,6 +268,7 @@ func (r *Request) park() {
 	r.recordYield()
 	g.remove(r)
 	r.isParked = true
+	r.hasRead = false // a handler that watches expects the value to change
 	g.add(r)
 	g.wakeFirst()
 }

@@ -115,7 +115,7 @@ func TestTurn_Share(t *testing.T) {
 			if tt.before != nil {
 				tt.before(o)
 			}
-			a.Turn().Share(func(bool) bool {
+			a.Turn().Share(false, func(bool) bool {
 				order = append(order, "write")
 				return true
 			})

@@ -22,19 +22,6 @@ func hostLogged(t *testing.T, kind lookupclient.Kind, f func(h *cartHost)) strin
 
 type tally struct{ Stored, unstored int }
 
-// tallyStore stores only the exported field. No test calls its other methods.
-type tallyStore struct{ lookupclient.Store[tally] }
-
-func (tallyStore) ID() string { return "" }
-
-func (tallyStore) Claim(context.Context, placement.Identity, placement.Epoch) (tally, error) {
-	return tally{}, nil
-}
-
-func (tallyStore) Write(_ context.Context, _ placement.Identity, _ placement.Epoch, v tally) (tally, error) {
-	return tally{Stored: v.Stored}, nil
-}
-
 func TestState_NeedsEitherStoreOrFunctions(t *testing.T) {
 	functions := counter(nil)
 	store := struct{ lookupclient.Store[int] }{}
@@ -56,39 +43,24 @@ func TestState_NeedsEitherStoreOrFunctions(t *testing.T) {
 }
 
 func TestState_KeepWritten(t *testing.T) {
-	for keep, want := range map[bool]struct{ unstored, warnings int }{false: {0, 1}, true: {3, 0}} {
-		s := &lookupclient.State[tally]{Store: tallyStore{}, KeepWritten: keep}
+	s := &lookupclient.State[tally]{Store: &jsonStore[tally]{}, KeepWritten: true}
+	hostCarts(t, s.Kind(lookupclient.Kind{}), func(t *testing.T, h *cartHost) {
 		var got tally
-		log := hostLogged(t, s.Kind(lookupclient.Kind{}), func(h *cartHost) {
-			for range 3 {
-				h.inTurn(func(ctx context.Context, a *lookupclient.Activation) {
-					got, _ = s.Update(ctx, a, func(v *tally) error { v.Stored++; v.unstored++; return nil })
-				})
-			}
-		})
-		if got != (tally{3, want.unstored}) || strings.Count(log, "State.KeepWritten") != want.warnings {
-			t.Errorf("KeepWritten %v: got %+v and the log %q, want %+v", keep, got, log, want)
+		for range 3 {
+			h.inTurn(func(ctx context.Context, a *lookupclient.Activation) {
+				got, _ = s.Update(ctx, a, func(v *tally) error { v.Stored++; v.unstored++; return nil })
+			})
 		}
-	}
+		if want := (tally{3, 3}); got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	})
 }
 
 type hooked struct {
 	Stored int
 	hook   func()
-	other  any
-}
-
-// hookedStore stores only the exported field. No test calls its other methods.
-type hookedStore struct{ lookupclient.Store[hooked] }
-
-func (hookedStore) ID() string { return "" }
-
-func (hookedStore) Claim(context.Context, placement.Identity, placement.Epoch) (hooked, error) {
-	return hooked{}, nil
-}
-
-func (hookedStore) Write(_ context.Context, _ placement.Identity, _ placement.Epoch, v hooked) (hooked, error) {
-	return hooked{Stored: v.Stored}, nil
+	other  any `json:"-"`
 }
 
 func TestState_ValueWithFunction(t *testing.T) {
@@ -102,7 +74,7 @@ func TestState_ValueWithFunction(t *testing.T) {
 		"none":            {written: hooked{other: 1}},
 		"with Prepare":    {written: hooked{hook: func() {}, other: 1}, prepare: func(placement.Identity, *hooked) {}},
 	} {
-		s := &lookupclient.State[hooked]{Store: hookedStore{}, Prepare: tt.prepare}
+		s := &lookupclient.State[hooked]{Store: &jsonStore[hooked]{}, Prepare: tt.prepare}
 		hostLogged(t, s.Kind(lookupclient.Kind{}), func(h *cartHost) {
 			h.inTurn(func(ctx context.Context, a *lookupclient.Activation) {
 				got, err := s.Update(ctx, a, func(v *hooked) error { *v = tt.written; return nil })
