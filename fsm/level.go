@@ -10,7 +10,7 @@ import (
 
 // FeatureLevel is the highest feature level that this version supports. A level is a set of
 // commands and fields.
-const FeatureLevel = 8
+const FeatureLevel = 9
 
 // CallerLevel is the feature level from which a command may have a [Command.Caller]. It adds
 // nothing else.
@@ -37,6 +37,9 @@ const PinLevel = 7
 // RevocationLevel is the feature level from which the state holds revoked certificates, and the certificate
 // of each server.
 const RevocationLevel = 8
+
+// TableLevel is the feature level from which the state holds a record of each kind's database table.
+const TableLevel = 9
 
 // RevocationFeature is the name of the [Feature] that [Revoke] needs.
 const RevocationFeature = "revocations in the replicated state"
@@ -74,6 +77,8 @@ var features = []Feature{
 	{PinLevel, PinFeature},
 	{RevocationLevel, RevocationFeature},
 	{ServerSettingsLevel, "shared settings in the replicated state"},
+	{TableLevel, TableFeature},
+	{TableLevel, "warning of writes that a database has lost"},
 }
 
 // Feature is a behavior that a cluster has from a feature level on.
@@ -113,6 +118,8 @@ var minLevels = map[op]uint32{
 
 	opSetServerSettings: ServerSettingsLevel,
 	opRevoke:            RevocationLevel,
+	opReportTable:       TableLevel,
+	opAcceptTable:       TableLevel,
 }
 
 // SetFeatureLevel raises the cluster's feature level. The leader proposes it only if all servers

@@ -294,6 +294,10 @@ func (m *Machine) dispatch(c *command) (Result, error) {
 		return m.applyRevoke(c.body)
 	case opSetKind:
 		return m.applySetKind(c.body)
+	case opReportTable:
+		return m.applyReportTable(c.body)
+	case opAcceptTable:
+		return m.applyAcceptTable(c.body)
 	case opSetRebalancer:
 		return m.applySetRebalancer(c.body)
 	case opSetServerSettings:

@@ -25,7 +25,7 @@ func (b backend) Self() serving.Self {
 	return serving.Self{
 		Name: n.config.Name, Incarnation: n.identity().Incarnation, RaftAddress: n.raftAddress, GRPCAddress: n.grpcAddress,
 		HTTPAddress: n.httpAddress, Version: n.config.Version, Started: n.started, PlacementsMax: n.placementsMax(),
-		AlarmsMax: n.alarmsMax(),
+		AlarmsMax: n.alarmsMax(), IsDevelopment: n.config.Development,
 	}
 }
 

@@ -152,6 +152,10 @@ type Config struct {
 	RequireRoles bool
 	// Insecure allows the server to listen on non-loopback addresses without TLS.
 	Insecure bool
+	// Development marks a cluster for development or tests, which often meets a new database, or one that an
+	// earlier cluster has used. Its members start on any table, instead of only on the table of their kind. Set it on
+	// all servers.
+	Development bool
 	// HistoryMiB is the disk space for a record of how placements ended, which extends the history
 	// of an identity. The default, 0, records nothing.
 	HistoryMiB int

@@ -227,6 +227,10 @@ func (d *decoder) decodeKinds(payload []byte) error {
 			return d.f.corrupt("too many kinds", err)
 		}
 		d.e.SetAwaitsMembers(k.Name, k.AwaitsMembers)
+		if err := ValidateTableID(k.Table.GetId()); err != nil {
+			return d.f.corrupt("invalid ID of a kind's table", err)
+		}
+		d.e.SetKindTable(k.Name, kindTableOf(k.Table))
 	}
 	return nil
 }

@@ -43,6 +43,7 @@ const (
 	tagMinMembers    = 50 << 40
 	tagRebalance     = 60
 	tagRebalanceBy   = 61
+	tagKindTable     = 70
 
 	// Of a member.
 	tagDrained   = 1
@@ -145,6 +146,9 @@ func (v *View) digest(sum digestSums) Digest {
 		if v.AwaitsMembers(name) {
 			x = fold(x, tagAwaitsMembers)
 		}
+	}
+	for name, t := range v.KindTables() {
+		x = t.fold(foldText(fold(x, tagKindTable), name))
 	}
 	for s := range v.Servers() {
 		x = s.fold(x)

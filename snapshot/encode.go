@@ -60,7 +60,7 @@ func (v *View) encodeKinds(f *frameWriter) error {
 	for i, name := range v.kindNames {
 		s, _ := v.settings.get(name) // zero for the defaults
 		k := kindMessage(i, name, &s)
-		k.AwaitsMembers = v.AwaitsMembers(name)
+		k.AwaitsMembers, k.Table = v.AwaitsMembers(name), v.KindTable(name).message()
 		m.Kinds = append(m.Kinds, k)
 		if len(m.Kinds) == recordsPerFrame || i == len(v.kindNames)-1 {
 			if err := f.message(frameKinds, &m); err != nil {

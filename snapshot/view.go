@@ -58,7 +58,8 @@ type View struct {
 	kept          keptTable
 	alarms        alarmTable
 	revocations   revocationTable
-	awaiting      *dict[struct{}] // kinds that wait for their minimum of members
+	awaiting      *dict[struct{}]  // kinds that wait for their minimum of members
+	kindTables    *dict[KindTable] // only those that are not zero
 
 	// tombstoneKinds has the kind of each tombstone record above the barrier. An editor keeps it in the
 	// order of removal, so it only appends and drops a prefix, and views can share the array.

@@ -204,6 +204,14 @@ groups:
           summary: "The servers of {{ $labels.job }} have different states."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthreplicasdiffer
 
+      - alert: BerthDatabaseLostWrites
+        expr: max by (namespace, job) (berth_kinds_with_lost_writes) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The database of a service on {{ $labels.job }} has lost confirmed writes."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthdatabaselostwrites
+
       - alert: BerthPlacementsNearLimit
         expr: |
           max by (namespace, job) (

@@ -372,3 +372,19 @@ tests:
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthjobsstuck
       - {alertname: BerthJobsStuck, eval_time: 125m, exp_alerts: *stuck}
       - {alertname: BerthJobsStuck, eval_time: 140m}
+
+  - name: lost writes fire at once, and for as long as a server reports them
+    interval: 1m
+    input_series:
+      - series: 'berth_kinds_with_lost_writes{job="berth", instance="s1"}'
+        values: 0x4 1x59 0x10
+    alert_rule_test:
+      - {alertname: BerthDatabaseLostWrites, eval_time: 4m}
+      - alertname: BerthDatabaseLostWrites
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: berth}
+            exp_annotations:
+              summary: The database of a service on berth has lost confirmed writes.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthdatabaselostwrites
+      - {alertname: BerthDatabaseLostWrites, eval_time: 66m}

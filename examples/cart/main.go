@@ -66,7 +66,7 @@ func run(ctx context.Context) error {
 		// Epochs of different clusters are not comparable, so this one gets its own database.
 		dir = filepath.Join(dir, "private")
 		node, err := raftnode.Open(raftnode.Config{
-			Name: "private", DataDir: filepath.Join(dir, "berth"), Timing: "local",
+			Name: "private", DataDir: filepath.Join(dir, "berth"), Timing: "local", Development: true,
 			RaftAddress: "127.0.0.1:0", GRPCAddress: "127.0.0.1:0", HTTPAddress: "127.0.0.1:0",
 		})
 		if err != nil {

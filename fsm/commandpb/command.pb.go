@@ -245,6 +245,8 @@ type Command struct {
 	//	*Command_SetAlarm
 	//	*Command_EndAlarm
 	//	*Command_ClearAlarm
+	//	*Command_ReportTable
+	//	*Command_AcceptTable
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -633,6 +635,24 @@ func (x *Command) GetClearAlarm() *ClearAlarm {
 	return nil
 }
 
+func (x *Command) GetReportTable() *ReportTable {
+	if x != nil {
+		if x, ok := x.Body.(*Command_ReportTable); ok {
+			return x.ReportTable
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAcceptTable() *AcceptTable {
+	if x != nil {
+		if x, ok := x.Body.(*Command_AcceptTable); ok {
+			return x.AcceptTable
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -769,6 +789,14 @@ type Command_ClearAlarm struct {
 	ClearAlarm *ClearAlarm `protobuf:"bytes,23,opt,name=clear_alarm,json=clearAlarm,proto3,oneof"`
 }
 
+type Command_ReportTable struct {
+	ReportTable *ReportTable `protobuf:"bytes,72,opt,name=report_table,json=reportTable,proto3,oneof"`
+}
+
+type Command_AcceptTable struct {
+	AcceptTable *AcceptTable `protobuf:"bytes,73,opt,name=accept_table,json=acceptTable,proto3,oneof"`
+}
+
 func (*Command_Join) isCommand_Body() {}
 
 func (*Command_Leave) isCommand_Body() {}
@@ -834,6 +862,10 @@ func (*Command_SetAlarm) isCommand_Body() {}
 func (*Command_EndAlarm) isCommand_Body() {}
 
 func (*Command_ClearAlarm) isCommand_Body() {}
+
+func (*Command_ReportTable) isCommand_Body() {}
+
+func (*Command_AcceptTable) isCommand_Body() {}
 
 // Offer is an owner and an epoch that the leader sent to that owner before it proposed the Place.
 type Offer struct {
@@ -3258,6 +3290,131 @@ func (x *EndLockDelay) GetToken() uint64 {
 	return 0
 }
 
+// ReportTable records what a member has found in the database table of a kind. An unset field changes
+// nothing. Feature level 9.
+type ReportTable struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// It is ignored if the kind has another ID.
+	Id    string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Stamp uint64 `protobuf:"varint,3,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// The leader's time, in Unix milliseconds, if the database has lost confirmed writes.
+	LostWritesMs  uint64 `protobuf:"varint,4,opt,name=lost_writes_ms,json=lostWritesMs,proto3" json:"lost_writes_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportTable) Reset() {
+	*x = ReportTable{}
+	mi := &file_fsm_commandpb_command_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportTable) ProtoMessage() {}
+
+func (x *ReportTable) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_commandpb_command_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportTable.ProtoReflect.Descriptor instead.
+func (*ReportTable) Descriptor() ([]byte, []int) {
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ReportTable) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ReportTable) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ReportTable) GetStamp() uint64 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *ReportTable) GetLostWritesMs() uint64 {
+	if x != nil {
+		return x.LostWritesMs
+	}
+	return 0
+}
+
+// AcceptTable replaces the ID of a kind's database table. Feature level 9.
+type AcceptTable struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptTable) Reset() {
+	*x = AcceptTable{}
+	mi := &file_fsm_commandpb_command_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptTable) ProtoMessage() {}
+
+func (x *AcceptTable) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_commandpb_command_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptTable.ProtoReflect.Descriptor instead.
+func (*AcceptTable) Descriptor() ([]byte, []int) {
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *AcceptTable) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *AcceptTable) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 var File_fsm_commandpb_command_proto protoreflect.FileDescriptor
 
 const file_fsm_commandpb_command_proto_rawDesc = "" +
@@ -3275,7 +3432,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rmember_ttl_ns\x18\x03 \x01(\x04R\vmemberTtlNs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xd0\x11\n" +
+	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xd8\x12\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1f\n" +
@@ -3323,7 +3480,9 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\tset_alarm\x18\x15 \x01(\v2\x1a.berth.command.v1.SetAlarmH\x00R\bsetAlarm\x129\n" +
 	"\tend_alarm\x18\x16 \x01(\v2\x1a.berth.command.v1.EndAlarmH\x00R\bendAlarm\x12?\n" +
 	"\vclear_alarm\x18\x17 \x01(\v2\x1c.berth.command.v1.ClearAlarmH\x00R\n" +
-	"clearAlarmB\x06\n" +
+	"clearAlarm\x12B\n" +
+	"\freport_table\x18H \x01(\v2\x1d.berth.command.v1.ReportTableH\x00R\vreportTable\x12B\n" +
+	"\faccept_table\x18I \x01(\v2\x1d.berth.command.v1.AcceptTableH\x00R\vacceptTableB\x06\n" +
 	"\x04body\"i\n" +
 	"\x05Offer\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\x06R\x05owner\x12\x14\n" +
@@ -3504,7 +3663,15 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\"8\n" +
 	"\fEndLockDelay\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\x06R\x05tokenB-Z+github.com/berth/berth/fsm/commandpbb\x06proto3"
+	"\x05token\x18\x02 \x01(\x06R\x05token\"m\n" +
+	"\vReportTable\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
+	"\x05stamp\x18\x03 \x01(\x04R\x05stamp\x12$\n" +
+	"\x0elost_writes_ms\x18\x04 \x01(\x04R\flostWritesMs\"1\n" +
+	"\vAcceptTable\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02idB-Z+github.com/berth/berth/fsm/commandpbb\x06proto3"
 
 var (
 	file_fsm_commandpb_command_proto_rawDescOnce sync.Once
@@ -3518,7 +3685,7 @@ func file_fsm_commandpb_command_proto_rawDescGZIP() []byte {
 	return file_fsm_commandpb_command_proto_rawDescData
 }
 
-var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_fsm_commandpb_command_proto_goTypes = []any{
 	(*Entry)(nil),             // 0: berth.command.v1.Entry
 	(*Start)(nil),             // 1: berth.command.v1.Start
@@ -3558,6 +3725,8 @@ var file_fsm_commandpb_command_proto_goTypes = []any{
 	(*ReleaseLock)(nil),       // 35: berth.command.v1.ReleaseLock
 	(*BreakLock)(nil),         // 36: berth.command.v1.BreakLock
 	(*EndLockDelay)(nil),      // 37: berth.command.v1.EndLockDelay
+	(*ReportTable)(nil),       // 38: berth.command.v1.ReportTable
+	(*AcceptTable)(nil),       // 39: berth.command.v1.AcceptTable
 }
 var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	2,  // 0: berth.command.v1.Entry.commands:type_name -> berth.command.v1.Command
@@ -3596,13 +3765,15 @@ var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	17, // 33: berth.command.v1.Command.set_alarm:type_name -> berth.command.v1.SetAlarm
 	18, // 34: berth.command.v1.Command.end_alarm:type_name -> berth.command.v1.EndAlarm
 	19, // 35: berth.command.v1.Command.clear_alarm:type_name -> berth.command.v1.ClearAlarm
-	5,  // 36: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
-	5,  // 37: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
-	38, // [38:38] is the sub-list for method output_type
-	38, // [38:38] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	38, // 36: berth.command.v1.Command.report_table:type_name -> berth.command.v1.ReportTable
+	39, // 37: berth.command.v1.Command.accept_table:type_name -> berth.command.v1.AcceptTable
+	5,  // 38: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
+	5,  // 39: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
+	40, // [40:40] is the sub-list for method output_type
+	40, // [40:40] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_fsm_commandpb_command_proto_init() }
@@ -3644,6 +3815,8 @@ func file_fsm_commandpb_command_proto_init() {
 		(*Command_SetAlarm)(nil),
 		(*Command_EndAlarm)(nil),
 		(*Command_ClearAlarm)(nil),
+		(*Command_ReportTable)(nil),
+		(*Command_AcceptTable)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3651,7 +3824,7 @@ func file_fsm_commandpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_commandpb_command_proto_rawDesc), len(file_fsm_commandpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   38,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

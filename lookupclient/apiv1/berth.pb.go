@@ -403,7 +403,7 @@ func (x KindBalance_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KindBalance_State.Descriptor instead.
 func (KindBalance_State) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79, 0}
 }
 
 type LockMode_Name int32
@@ -455,7 +455,7 @@ func (x LockMode_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockMode_Name.Descriptor instead.
 func (LockMode_Name) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92, 0}
 }
 
 type LockClaim_Loss int32
@@ -506,7 +506,7 @@ func (x LockClaim_Loss) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockClaim_Loss.Descriptor instead.
 func (LockClaim_Loss) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94, 0}
 }
 
 type AlarmReport_Type int32
@@ -562,7 +562,7 @@ func (x AlarmReport_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AlarmReport_Type.Descriptor instead.
 func (AlarmReport_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 0}
 }
 
 type Warning_Code int32
@@ -587,6 +587,8 @@ const (
 	Warning_CERTIFICATE_EXPIRING Warning_Code = 8
 	// A server has another state than the leader at the same log index.
 	Warning_REPLICAS_DIFFER Warning_Code = 9
+	// In the past hour, a member has reported that the database of a kind has lost confirmed writes.
+	Warning_LOST_WRITES Warning_Code = 10
 	// The leader's --member-ttl does not cover a failover with its --timing.
 	Warning_SHORT_LEASE Warning_Code = 20
 	// The round trip between the leader and a server is longer than --timing covers.
@@ -614,6 +616,7 @@ var (
 		7:  "SETTINGS_DIFFER",
 		8:  "CERTIFICATE_EXPIRING",
 		9:  "REPLICAS_DIFFER",
+		10: "LOST_WRITES",
 		20: "SHORT_LEASE",
 		21: "SLOW_NETWORK",
 		22: "CLOCK_SKEW",
@@ -632,6 +635,7 @@ var (
 		"SETTINGS_DIFFER":      7,
 		"CERTIFICATE_EXPIRING": 8,
 		"REPLICAS_DIFFER":      9,
+		"LOST_WRITES":          10,
 		"SHORT_LEASE":          20,
 		"SLOW_NETWORK":         21,
 		"CLOCK_SKEW":           22,
@@ -665,7 +669,7 @@ func (x Warning_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Warning_Code.Descriptor instead.
 func (Warning_Code) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152, 0}
 }
 
 type LockChange_Type int32
@@ -717,7 +721,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177, 0}
 }
 
 type SnapshotChange_Type int32
@@ -775,7 +779,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -843,7 +847,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{182, 0}
 }
 
 type PlacementEvent_Type int32
@@ -906,7 +910,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{181, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{185, 0}
 }
 
 type WatchReset_Why int32
@@ -966,7 +970,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{185, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{189, 0}
 }
 
 type Event_Type int32
@@ -1119,7 +1123,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{190, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{194, 0}
 }
 
 type Identity struct {
@@ -6859,6 +6863,275 @@ func (x *SetKindResponse) GetRead() *Read {
 	return nil
 }
 
+// KindTable is what the cluster knows of the database table in which an application stores a kind.
+type KindTable struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The ID of the table. It is empty until a member has reported one, and below feature level 9.
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// An operator has set the ID, and no member has reported it since. The table may still belong to
+	// another cluster.
+	Accepted bool `protobuf:"varint,3,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// The highest number that a member has stored in the table. A table with a lower one has gone back
+	// in time.
+	Stamp uint64 `protobuf:"varint,4,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// The cluster is for development or tests, so its members may start on any table.
+	Development bool `protobuf:"varint,5,opt,name=development,proto3" json:"development,omitempty"`
+	// The cluster is below feature level 9, so ReportKindTable would fail.
+	BelowLevel    bool `protobuf:"varint,6,opt,name=below_level,json=belowLevel,proto3" json:"below_level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindTable) Reset() {
+	*x = KindTable{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindTable) ProtoMessage() {}
+
+func (x *KindTable) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindTable.ProtoReflect.Descriptor instead.
+func (*KindTable) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *KindTable) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *KindTable) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *KindTable) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *KindTable) GetStamp() uint64 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *KindTable) GetDevelopment() bool {
+	if x != nil {
+		return x.Development
+	}
+	return false
+}
+
+func (x *KindTable) GetBelowLevel() bool {
+	if x != nil {
+		return x.BelowLevel
+	}
+	return false
+}
+
+type GetKindTableRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetKindTableRequest) Reset() {
+	*x = GetKindTableRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetKindTableRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetKindTableRequest) ProtoMessage() {}
+
+func (x *GetKindTableRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetKindTableRequest.ProtoReflect.Descriptor instead.
+func (*GetKindTableRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *GetKindTableRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+// An unset field of a ReportKindTableRequest changes nothing.
+type ReportKindTableRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The ID of the member's table, of at most 64 bytes. It is ignored if the kind has another ID.
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// A number that the member has stored in the table. It can only raise KindTable.stamp.
+	Stamp uint64 `protobuf:"varint,3,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// The database has lost writes that it had confirmed. The status then has the warning LOST_WRITES.
+	LostWrites    bool `protobuf:"varint,4,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportKindTableRequest) Reset() {
+	*x = ReportKindTableRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportKindTableRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportKindTableRequest) ProtoMessage() {}
+
+func (x *ReportKindTableRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportKindTableRequest.ProtoReflect.Descriptor instead.
+func (*ReportKindTableRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *ReportKindTableRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ReportKindTableRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ReportKindTableRequest) GetStamp() uint64 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *ReportKindTableRequest) GetLostWrites() bool {
+	if x != nil {
+		return x.LostWrites
+	}
+	return false
+}
+
+type AcceptKindTableRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The ID of the table, of 1 to 64 bytes.
+	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Retry         *Retry `protobuf:"bytes,3,opt,name=retry,proto3" json:"retry,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptKindTableRequest) Reset() {
+	*x = AcceptKindTableRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptKindTableRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptKindTableRequest) ProtoMessage() {}
+
+func (x *AcceptKindTableRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptKindTableRequest.ProtoReflect.Descriptor instead.
+func (*AcceptKindTableRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *AcceptKindTableRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *AcceptKindTableRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *AcceptKindTableRequest) GetRetry() *Retry {
+	if x != nil {
+		return x.Retry
+	}
+	return nil
+}
+
 // RebalancerSettings are the settings in effect, including defaults. They apply to all kinds
 // together.
 type RebalancerSettings struct {
@@ -6880,7 +7153,7 @@ type RebalancerSettings struct {
 
 func (x *RebalancerSettings) Reset() {
 	*x = RebalancerSettings{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6892,7 +7165,7 @@ func (x *RebalancerSettings) String() string {
 func (*RebalancerSettings) ProtoMessage() {}
 
 func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6905,7 +7178,7 @@ func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalancerSettings.ProtoReflect.Descriptor instead.
 func (*RebalancerSettings) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RebalancerSettings) GetPaused() bool {
@@ -6955,7 +7228,7 @@ type GetRebalancerRequest struct {
 
 func (x *GetRebalancerRequest) Reset() {
 	*x = GetRebalancerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6967,7 +7240,7 @@ func (x *GetRebalancerRequest) String() string {
 func (*GetRebalancerRequest) ProtoMessage() {}
 
 func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6980,7 +7253,7 @@ func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalancerRequest.ProtoReflect.Descriptor instead.
 func (*GetRebalancerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *GetRebalancerRequest) GetPageSize() uint32 {
@@ -7018,7 +7291,7 @@ type GetRebalancerResponse struct {
 
 func (x *GetRebalancerResponse) Reset() {
 	*x = GetRebalancerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7030,7 +7303,7 @@ func (x *GetRebalancerResponse) String() string {
 func (*GetRebalancerResponse) ProtoMessage() {}
 
 func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7043,7 +7316,7 @@ func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalancerResponse.ProtoReflect.Descriptor instead.
 func (*GetRebalancerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *GetRebalancerResponse) GetSettings() *RebalancerSettings {
@@ -7136,7 +7409,7 @@ type KindBalance struct {
 
 func (x *KindBalance) Reset() {
 	*x = KindBalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7148,7 +7421,7 @@ func (x *KindBalance) String() string {
 func (*KindBalance) ProtoMessage() {}
 
 func (x *KindBalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7161,7 +7434,7 @@ func (x *KindBalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance.ProtoReflect.Descriptor instead.
 func (*KindBalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *KindBalance) GetName() string {
@@ -7273,7 +7546,7 @@ type SetRebalancerRequest struct {
 
 func (x *SetRebalancerRequest) Reset() {
 	*x = SetRebalancerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7285,7 +7558,7 @@ func (x *SetRebalancerRequest) String() string {
 func (*SetRebalancerRequest) ProtoMessage() {}
 
 func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7298,7 +7571,7 @@ func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancerRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SetRebalancerRequest) GetPaused() bool {
@@ -7355,7 +7628,7 @@ type SetRebalancerResponse struct {
 
 func (x *SetRebalancerResponse) Reset() {
 	*x = SetRebalancerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7367,7 +7640,7 @@ func (x *SetRebalancerResponse) String() string {
 func (*SetRebalancerResponse) ProtoMessage() {}
 
 func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7380,7 +7653,7 @@ func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancerResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SetRebalancerResponse) GetSettings() *RebalancerSettings {
@@ -7426,7 +7699,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7438,7 +7711,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7451,7 +7724,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Session) GetId() uint64 {
@@ -7518,7 +7791,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7530,7 +7803,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7543,7 +7816,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *OpenSessionRequest) GetTtl() *durationpb.Duration {
@@ -7584,7 +7857,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7596,7 +7869,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7609,7 +7882,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *OpenSessionResponse) GetSession() *Session {
@@ -7635,7 +7908,7 @@ type KeepSessionRequest struct {
 
 func (x *KeepSessionRequest) Reset() {
 	*x = KeepSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7647,7 +7920,7 @@ func (x *KeepSessionRequest) String() string {
 func (*KeepSessionRequest) ProtoMessage() {}
 
 func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7660,7 +7933,7 @@ func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionRequest.ProtoReflect.Descriptor instead.
 func (*KeepSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *KeepSessionRequest) GetSession() uint64 {
@@ -7681,7 +7954,7 @@ type KeepSessionResponse struct {
 
 func (x *KeepSessionResponse) Reset() {
 	*x = KeepSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7693,7 +7966,7 @@ func (x *KeepSessionResponse) String() string {
 func (*KeepSessionResponse) ProtoMessage() {}
 
 func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7706,7 +7979,7 @@ func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionResponse.ProtoReflect.Descriptor instead.
 func (*KeepSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *KeepSessionResponse) GetTtl() *durationpb.Duration {
@@ -7734,7 +8007,7 @@ type LostLock struct {
 
 func (x *LostLock) Reset() {
 	*x = LostLock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7746,7 +8019,7 @@ func (x *LostLock) String() string {
 func (*LostLock) ProtoMessage() {}
 
 func (x *LostLock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7759,7 +8032,7 @@ func (x *LostLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostLock.ProtoReflect.Descriptor instead.
 func (*LostLock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *LostLock) GetName() string {
@@ -7786,7 +8059,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7798,7 +8071,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7811,7 +8084,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *CloseSessionRequest) GetSession() uint64 {
@@ -7837,7 +8110,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7849,7 +8122,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7862,7 +8135,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *CloseSessionResponse) GetRead() *Read {
@@ -7888,7 +8161,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7900,7 +8173,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7913,7 +8186,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListSessionsRequest) GetPageSize() uint32 {
@@ -7949,7 +8222,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7961,7 +8234,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7974,7 +8247,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*Session {
@@ -8006,7 +8279,7 @@ type LockMode struct {
 
 func (x *LockMode) Reset() {
 	*x = LockMode{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8018,7 +8291,7 @@ func (x *LockMode) String() string {
 func (*LockMode) ProtoMessage() {}
 
 func (x *LockMode) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8031,7 +8304,7 @@ func (x *LockMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockMode.ProtoReflect.Descriptor instead.
 func (*LockMode) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
 }
 
 // Lock is a lock that has a holder or a waiter.
@@ -8051,7 +8324,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8063,7 +8336,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8076,7 +8349,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Lock) GetName() string {
@@ -8137,7 +8410,7 @@ type LockClaim struct {
 
 func (x *LockClaim) Reset() {
 	*x = LockClaim{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8149,7 +8422,7 @@ func (x *LockClaim) String() string {
 func (*LockClaim) ProtoMessage() {}
 
 func (x *LockClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8162,7 +8435,7 @@ func (x *LockClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockClaim.ProtoReflect.Descriptor instead.
 func (*LockClaim) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *LockClaim) GetToken() uint64 {
@@ -8254,7 +8527,7 @@ type AcquireLockRequest struct {
 
 func (x *AcquireLockRequest) Reset() {
 	*x = AcquireLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8266,7 +8539,7 @@ func (x *AcquireLockRequest) String() string {
 func (*AcquireLockRequest) ProtoMessage() {}
 
 func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8279,7 +8552,7 @@ func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockRequest.ProtoReflect.Descriptor instead.
 func (*AcquireLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *AcquireLockRequest) GetName() string {
@@ -8369,7 +8642,7 @@ type AcquireLockResponse struct {
 
 func (x *AcquireLockResponse) Reset() {
 	*x = AcquireLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8381,7 +8654,7 @@ func (x *AcquireLockResponse) String() string {
 func (*AcquireLockResponse) ProtoMessage() {}
 
 func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8394,7 +8667,7 @@ func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockResponse.ProtoReflect.Descriptor instead.
 func (*AcquireLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *AcquireLockResponse) GetName() string {
@@ -8451,7 +8724,7 @@ type RenewLockRequest struct {
 
 func (x *RenewLockRequest) Reset() {
 	*x = RenewLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8463,7 +8736,7 @@ func (x *RenewLockRequest) String() string {
 func (*RenewLockRequest) ProtoMessage() {}
 
 func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8476,7 +8749,7 @@ func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockRequest.ProtoReflect.Descriptor instead.
 func (*RenewLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RenewLockRequest) GetName() string {
@@ -8513,7 +8786,7 @@ type RenewLockResponse struct {
 
 func (x *RenewLockResponse) Reset() {
 	*x = RenewLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8525,7 +8798,7 @@ func (x *RenewLockResponse) String() string {
 func (*RenewLockResponse) ProtoMessage() {}
 
 func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8538,7 +8811,7 @@ func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockResponse.ProtoReflect.Descriptor instead.
 func (*RenewLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RenewLockResponse) GetToken() uint64 {
@@ -8584,7 +8857,7 @@ type ReleaseLockRequest struct {
 
 func (x *ReleaseLockRequest) Reset() {
 	*x = ReleaseLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8596,7 +8869,7 @@ func (x *ReleaseLockRequest) String() string {
 func (*ReleaseLockRequest) ProtoMessage() {}
 
 func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8609,7 +8882,7 @@ func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ReleaseLockRequest) GetName() string {
@@ -8670,7 +8943,7 @@ type ReleaseLockResponse struct {
 
 func (x *ReleaseLockResponse) Reset() {
 	*x = ReleaseLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8682,7 +8955,7 @@ func (x *ReleaseLockResponse) String() string {
 func (*ReleaseLockResponse) ProtoMessage() {}
 
 func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8695,7 +8968,7 @@ func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ReleaseLockResponse) GetRead() *Read {
@@ -8717,7 +8990,7 @@ type BreakLockRequest struct {
 
 func (x *BreakLockRequest) Reset() {
 	*x = BreakLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8729,7 +9002,7 @@ func (x *BreakLockRequest) String() string {
 func (*BreakLockRequest) ProtoMessage() {}
 
 func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8742,7 +9015,7 @@ func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockRequest.ProtoReflect.Descriptor instead.
 func (*BreakLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *BreakLockRequest) GetName() string {
@@ -8781,7 +9054,7 @@ type BreakLockResponse struct {
 
 func (x *BreakLockResponse) Reset() {
 	*x = BreakLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8793,7 +9066,7 @@ func (x *BreakLockResponse) String() string {
 func (*BreakLockResponse) ProtoMessage() {}
 
 func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8806,7 +9079,7 @@ func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockResponse.ProtoReflect.Descriptor instead.
 func (*BreakLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *BreakLockResponse) GetLock() *Lock {
@@ -8850,7 +9123,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8862,7 +9135,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8875,7 +9148,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GetLockRequest) GetName() string {
@@ -8902,7 +9175,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8914,7 +9187,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8927,7 +9200,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GetLockResponse) GetLock() *Lock {
@@ -8962,7 +9235,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8974,7 +9247,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8987,7 +9260,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ListLocksRequest) GetPageSize() uint32 {
@@ -9030,7 +9303,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9042,7 +9315,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9055,7 +9328,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -9099,7 +9372,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9111,7 +9384,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9124,7 +9397,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Held) GetKind() string {
@@ -9195,7 +9468,7 @@ type FromMember struct {
 
 func (x *FromMember) Reset() {
 	*x = FromMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9207,7 +9480,7 @@ func (x *FromMember) String() string {
 func (*FromMember) ProtoMessage() {}
 
 func (x *FromMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9220,7 +9493,7 @@ func (x *FromMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromMember.ProtoReflect.Descriptor instead.
 func (*FromMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *FromMember) GetMessage() isFromMember_Message {
@@ -9472,7 +9745,7 @@ type Join struct {
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9484,7 +9757,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9497,7 +9770,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Join) GetMember() *Member {
@@ -9580,7 +9853,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9592,7 +9865,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9605,7 +9878,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Resume) GetIncarnation() uint64 {
@@ -9689,7 +9962,7 @@ type Keepalive struct {
 
 func (x *Keepalive) Reset() {
 	*x = Keepalive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9701,7 +9974,7 @@ func (x *Keepalive) String() string {
 func (*Keepalive) ProtoMessage() {}
 
 func (x *Keepalive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9714,7 +9987,7 @@ func (x *Keepalive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keepalive.ProtoReflect.Descriptor instead.
 func (*Keepalive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Keepalive) GetNonce() uint64 {
@@ -9767,7 +10040,7 @@ type KindRequests struct {
 
 func (x *KindRequests) Reset() {
 	*x = KindRequests{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9779,7 +10052,7 @@ func (x *KindRequests) String() string {
 func (*KindRequests) ProtoMessage() {}
 
 func (x *KindRequests) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9792,7 +10065,7 @@ func (x *KindRequests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindRequests.ProtoReflect.Descriptor instead.
 func (*KindRequests) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *KindRequests) GetKind() string {
@@ -9849,7 +10122,7 @@ type Confirm struct {
 
 func (x *Confirm) Reset() {
 	*x = Confirm{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9861,7 +10134,7 @@ func (x *Confirm) String() string {
 func (*Confirm) ProtoMessage() {}
 
 func (x *Confirm) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9874,7 +10147,7 @@ func (x *Confirm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirm.ProtoReflect.Descriptor instead.
 func (*Confirm) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Confirm) GetHeld() []*Held {
@@ -9901,7 +10174,7 @@ type Failed struct {
 
 func (x *Failed) Reset() {
 	*x = Failed{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9913,7 +10186,7 @@ func (x *Failed) String() string {
 func (*Failed) ProtoMessage() {}
 
 func (x *Failed) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9926,7 +10199,7 @@ func (x *Failed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failed.ProtoReflect.Descriptor instead.
 func (*Failed) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Failed) GetFailures() []*Failure {
@@ -9954,7 +10227,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9966,7 +10239,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9979,7 +10252,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Failure) GetHeld() *Held {
@@ -10030,7 +10303,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10042,7 +10315,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10055,7 +10328,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Released) GetHeld() []*Held {
@@ -10083,7 +10356,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10095,7 +10368,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10108,7 +10381,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Drain) GetRate() uint32 {
@@ -10128,7 +10401,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10140,7 +10413,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10153,7 +10426,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
 }
 
 // Starting follows a Resume. It lists the activations that the member is starting and, during the
@@ -10169,7 +10442,7 @@ type Starting struct {
 
 func (x *Starting) Reset() {
 	*x = Starting{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10181,7 +10454,7 @@ func (x *Starting) String() string {
 func (*Starting) ProtoMessage() {}
 
 func (x *Starting) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10194,7 +10467,7 @@ func (x *Starting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Starting.ProtoReflect.Descriptor instead.
 func (*Starting) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Starting) GetHeld() []*Held {
@@ -10216,7 +10489,7 @@ type Started struct {
 
 func (x *Started) Reset() {
 	*x = Started{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10228,7 +10501,7 @@ func (x *Started) String() string {
 func (*Started) ProtoMessage() {}
 
 func (x *Started) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10241,7 +10514,7 @@ func (x *Started) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Started.ProtoReflect.Descriptor instead.
 func (*Started) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Started) GetHeld() []*Held {
@@ -10263,7 +10536,7 @@ type DeclareStopped struct {
 
 func (x *DeclareStopped) Reset() {
 	*x = DeclareStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10275,7 +10548,7 @@ func (x *DeclareStopped) String() string {
 func (*DeclareStopped) ProtoMessage() {}
 
 func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10288,7 +10561,7 @@ func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareStopped.ProtoReflect.Descriptor instead.
 func (*DeclareStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *DeclareStopped) GetIncarnation() uint64 {
@@ -10311,7 +10584,7 @@ type DeclaredStopped struct {
 
 func (x *DeclaredStopped) Reset() {
 	*x = DeclaredStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10323,7 +10596,7 @@ func (x *DeclaredStopped) String() string {
 func (*DeclaredStopped) ProtoMessage() {}
 
 func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10336,7 +10609,7 @@ func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclaredStopped.ProtoReflect.Descriptor instead.
 func (*DeclaredStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *DeclaredStopped) GetIncarnation() uint64 {
@@ -10386,7 +10659,7 @@ type ToMember struct {
 
 func (x *ToMember) Reset() {
 	*x = ToMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10398,7 +10671,7 @@ func (x *ToMember) String() string {
 func (*ToMember) ProtoMessage() {}
 
 func (x *ToMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10411,7 +10684,7 @@ func (x *ToMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToMember.ProtoReflect.Descriptor instead.
 func (*ToMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ToMember) GetMessage() isToMember_Message {
@@ -10663,7 +10936,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10675,7 +10948,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10688,7 +10961,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Welcome) GetIncarnation() uint64 {
@@ -10781,7 +11054,7 @@ type Alive struct {
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10793,7 +11066,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10806,7 +11079,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Alive) GetNonce() uint64 {
@@ -10855,7 +11128,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10867,7 +11140,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10880,7 +11153,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Gone) GetReason() string {
@@ -10901,7 +11174,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10913,7 +11186,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10926,7 +11199,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Activate) GetHeld() []*Held {
@@ -10948,7 +11221,7 @@ type Owned struct {
 
 func (x *Owned) Reset() {
 	*x = Owned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10960,7 +11233,7 @@ func (x *Owned) String() string {
 func (*Owned) ProtoMessage() {}
 
 func (x *Owned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10973,7 +11246,7 @@ func (x *Owned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owned.ProtoReflect.Descriptor instead.
 func (*Owned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Owned) GetHeld() []*Held {
@@ -10994,7 +11267,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11006,7 +11279,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11019,7 +11292,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *Stop) GetHeld() []*Held {
@@ -11043,7 +11316,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11055,7 +11328,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11068,7 +11341,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *Outcome) GetOutcomes() []*HeldOutcome {
@@ -11099,7 +11372,7 @@ type HeldOutcome struct {
 
 func (x *HeldOutcome) Reset() {
 	*x = HeldOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11111,7 +11384,7 @@ func (x *HeldOutcome) String() string {
 func (*HeldOutcome) ProtoMessage() {}
 
 func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11124,7 +11397,7 @@ func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldOutcome.ProtoReflect.Descriptor instead.
 func (*HeldOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *HeldOutcome) GetHeld() *Held {
@@ -11174,7 +11447,7 @@ type AlarmOrders struct {
 
 func (x *AlarmOrders) Reset() {
 	*x = AlarmOrders{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11186,7 +11459,7 @@ func (x *AlarmOrders) String() string {
 func (*AlarmOrders) ProtoMessage() {}
 
 func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11199,7 +11472,7 @@ func (x *AlarmOrders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOrders.ProtoReflect.Descriptor instead.
 func (*AlarmOrders) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *AlarmOrders) GetOrders() []*AlarmOrder {
@@ -11220,7 +11493,7 @@ type AlarmOrder struct {
 
 func (x *AlarmOrder) Reset() {
 	*x = AlarmOrder{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11232,7 +11505,7 @@ func (x *AlarmOrder) String() string {
 func (*AlarmOrder) ProtoMessage() {}
 
 func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11245,7 +11518,7 @@ func (x *AlarmOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOrder.ProtoReflect.Descriptor instead.
 func (*AlarmOrder) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *AlarmOrder) GetHeld() *Held {
@@ -11275,7 +11548,7 @@ type AlarmReports struct {
 
 func (x *AlarmReports) Reset() {
 	*x = AlarmReports{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11287,7 +11560,7 @@ func (x *AlarmReports) String() string {
 func (*AlarmReports) ProtoMessage() {}
 
 func (x *AlarmReports) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11300,7 +11573,7 @@ func (x *AlarmReports) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmReports.ProtoReflect.Descriptor instead.
 func (*AlarmReports) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *AlarmReports) GetReports() []*AlarmReport {
@@ -11332,7 +11605,7 @@ type AlarmReport struct {
 
 func (x *AlarmReport) Reset() {
 	*x = AlarmReport{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11344,7 +11617,7 @@ func (x *AlarmReport) String() string {
 func (*AlarmReport) ProtoMessage() {}
 
 func (x *AlarmReport) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11357,7 +11630,7 @@ func (x *AlarmReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmReport.ProtoReflect.Descriptor instead.
 func (*AlarmReport) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *AlarmReport) GetType() AlarmReport_Type {
@@ -11412,7 +11685,7 @@ type AlarmOutcomes struct {
 
 func (x *AlarmOutcomes) Reset() {
 	*x = AlarmOutcomes{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11424,7 +11697,7 @@ func (x *AlarmOutcomes) String() string {
 func (*AlarmOutcomes) ProtoMessage() {}
 
 func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11437,7 +11710,7 @@ func (x *AlarmOutcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOutcomes.ProtoReflect.Descriptor instead.
 func (*AlarmOutcomes) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *AlarmOutcomes) GetOutcomes() []*AlarmOutcome {
@@ -11469,7 +11742,7 @@ type AlarmOutcome struct {
 
 func (x *AlarmOutcome) Reset() {
 	*x = AlarmOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11481,7 +11754,7 @@ func (x *AlarmOutcome) String() string {
 func (*AlarmOutcome) ProtoMessage() {}
 
 func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11494,7 +11767,7 @@ func (x *AlarmOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmOutcome.ProtoReflect.Descriptor instead.
 func (*AlarmOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *AlarmOutcome) GetNonce() uint64 {
@@ -11543,7 +11816,7 @@ type Redirect struct {
 
 func (x *Redirect) Reset() {
 	*x = Redirect{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11555,7 +11828,7 @@ func (x *Redirect) String() string {
 func (*Redirect) ProtoMessage() {}
 
 func (x *Redirect) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11568,7 +11841,7 @@ func (x *Redirect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redirect.ProtoReflect.Descriptor instead.
 func (*Redirect) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Redirect) GetServer() string {
@@ -11596,7 +11869,7 @@ type Left struct {
 
 func (x *Left) Reset() {
 	*x = Left{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11608,7 +11881,7 @@ func (x *Left) String() string {
 func (*Left) ProtoMessage() {}
 
 func (x *Left) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11621,7 +11894,7 @@ func (x *Left) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Left.ProtoReflect.Descriptor instead.
 func (*Left) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Left) GetDraining() bool {
@@ -11641,7 +11914,7 @@ type Cordon struct {
 
 func (x *Cordon) Reset() {
 	*x = Cordon{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11653,7 +11926,7 @@ func (x *Cordon) String() string {
 func (*Cordon) ProtoMessage() {}
 
 func (x *Cordon) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11666,7 +11939,7 @@ func (x *Cordon) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordon.ProtoReflect.Descriptor instead.
 func (*Cordon) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
 }
 
 type Cordoned struct {
@@ -11680,7 +11953,7 @@ type Cordoned struct {
 
 func (x *Cordoned) Reset() {
 	*x = Cordoned{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11692,7 +11965,7 @@ func (x *Cordoned) String() string {
 func (*Cordoned) ProtoMessage() {}
 
 func (x *Cordoned) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11705,7 +11978,7 @@ func (x *Cordoned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cordoned.ProtoReflect.Descriptor instead.
 func (*Cordoned) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Cordoned) GetUnsupported() string {
@@ -11743,7 +12016,7 @@ type JobCall struct {
 
 func (x *JobCall) Reset() {
 	*x = JobCall{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11755,7 +12028,7 @@ func (x *JobCall) String() string {
 func (*JobCall) ProtoMessage() {}
 
 func (x *JobCall) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11768,7 +12041,7 @@ func (x *JobCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobCall.ProtoReflect.Descriptor instead.
 func (*JobCall) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *JobCall) GetId() uint64 {
@@ -11914,7 +12187,7 @@ type JobList struct {
 
 func (x *JobList) Reset() {
 	*x = JobList{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11926,7 +12199,7 @@ func (x *JobList) String() string {
 func (*JobList) ProtoMessage() {}
 
 func (x *JobList) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11939,7 +12212,7 @@ func (x *JobList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobList.ProtoReflect.Descriptor instead.
 func (*JobList) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *JobList) GetJobs() []*Job {
@@ -11968,7 +12241,7 @@ type JobReply struct {
 
 func (x *JobReply) Reset() {
 	*x = JobReply{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11980,7 +12253,7 @@ func (x *JobReply) String() string {
 func (*JobReply) ProtoMessage() {}
 
 func (x *JobReply) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11993,7 +12266,7 @@ func (x *JobReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReply.ProtoReflect.Descriptor instead.
 func (*JobReply) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *JobReply) GetId() uint64 {
@@ -12112,7 +12385,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12124,7 +12397,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12137,7 +12410,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{141}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
 }
 
 type StatusResponse struct {
@@ -12205,7 +12478,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12217,7 +12490,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12230,7 +12503,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{142}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -12469,7 +12742,7 @@ type StuckJobs struct {
 
 func (x *StuckJobs) Reset() {
 	*x = StuckJobs{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12481,7 +12754,7 @@ func (x *StuckJobs) String() string {
 func (*StuckJobs) ProtoMessage() {}
 
 func (x *StuckJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12494,7 +12767,7 @@ func (x *StuckJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckJobs.ProtoReflect.Descriptor instead.
 func (*StuckJobs) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{143}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *StuckJobs) GetKind() string {
@@ -12523,7 +12796,7 @@ type OverdueAlarm struct {
 
 func (x *OverdueAlarm) Reset() {
 	*x = OverdueAlarm{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12535,7 +12808,7 @@ func (x *OverdueAlarm) String() string {
 func (*OverdueAlarm) ProtoMessage() {}
 
 func (x *OverdueAlarm) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12548,7 +12821,7 @@ func (x *OverdueAlarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverdueAlarm.ProtoReflect.Descriptor instead.
 func (*OverdueAlarm) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{144}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *OverdueAlarm) GetKind() string {
@@ -12580,7 +12853,7 @@ type UnevenKind struct {
 
 func (x *UnevenKind) Reset() {
 	*x = UnevenKind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12592,7 +12865,7 @@ func (x *UnevenKind) String() string {
 func (*UnevenKind) ProtoMessage() {}
 
 func (x *UnevenKind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12605,7 +12878,7 @@ func (x *UnevenKind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnevenKind.ProtoReflect.Descriptor instead.
 func (*UnevenKind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{145}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *UnevenKind) GetKind() string {
@@ -12657,7 +12930,7 @@ type KeptWait struct {
 
 func (x *KeptWait) Reset() {
 	*x = KeptWait{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12669,7 +12942,7 @@ func (x *KeptWait) String() string {
 func (*KeptWait) ProtoMessage() {}
 
 func (x *KeptWait) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12682,7 +12955,7 @@ func (x *KeptWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptWait.ProtoReflect.Descriptor instead.
 func (*KeptWait) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{146}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *KeptWait) GetKind() string {
@@ -12728,7 +13001,7 @@ type PendingUpgrade struct {
 
 func (x *PendingUpgrade) Reset() {
 	*x = PendingUpgrade{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12740,7 +13013,7 @@ func (x *PendingUpgrade) String() string {
 func (*PendingUpgrade) ProtoMessage() {}
 
 func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12753,7 +13026,7 @@ func (x *PendingUpgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingUpgrade.ProtoReflect.Descriptor instead.
 func (*PendingUpgrade) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{147}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *PendingUpgrade) GetFeatureLevel() uint32 {
@@ -12792,7 +13065,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12804,7 +13077,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12817,7 +13090,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{148}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *Warning) GetCode() Warning_Code {
@@ -12862,7 +13135,7 @@ type CallerRate struct {
 
 func (x *CallerRate) Reset() {
 	*x = CallerRate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12874,7 +13147,7 @@ func (x *CallerRate) String() string {
 func (*CallerRate) ProtoMessage() {}
 
 func (x *CallerRate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12887,7 +13160,7 @@ func (x *CallerRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRate.ProtoReflect.Descriptor instead.
 func (*CallerRate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{149}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *CallerRate) GetCaller() string {
@@ -12926,7 +13199,7 @@ type RequestFailures struct {
 
 func (x *RequestFailures) Reset() {
 	*x = RequestFailures{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12938,7 +13211,7 @@ func (x *RequestFailures) String() string {
 func (*RequestFailures) ProtoMessage() {}
 
 func (x *RequestFailures) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12951,7 +13224,7 @@ func (x *RequestFailures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestFailures.ProtoReflect.Descriptor instead.
 func (*RequestFailures) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{150}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *RequestFailures) GetMethod() string {
@@ -13009,7 +13282,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13021,7 +13294,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13034,7 +13307,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{151}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -13131,7 +13404,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13143,7 +13416,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13156,7 +13429,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{152}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *ServerStatusRequest) GetListServers() bool {
@@ -13208,7 +13481,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13220,7 +13493,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13233,7 +13506,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{153}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -13407,7 +13680,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13419,7 +13692,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13432,7 +13705,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{154}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *DiscoverRequest) GetRevocationsDigest() string {
@@ -13454,7 +13727,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13466,7 +13739,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13479,7 +13752,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{155}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -13517,7 +13790,7 @@ type Revocations struct {
 
 func (x *Revocations) Reset() {
 	*x = Revocations{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13529,7 +13802,7 @@ func (x *Revocations) String() string {
 func (*Revocations) ProtoMessage() {}
 
 func (x *Revocations) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13542,7 +13815,7 @@ func (x *Revocations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocations.ProtoReflect.Descriptor instead.
 func (*Revocations) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{156}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Revocations) GetDigest() string {
@@ -13583,7 +13856,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13595,7 +13868,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13608,7 +13881,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{157}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *RevokeRequest) GetList() []byte {
@@ -13629,7 +13902,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13641,7 +13914,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[158]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13654,7 +13927,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{158}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *RevokeResponse) GetRevocations() *Revocations {
@@ -13684,7 +13957,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13696,7 +13969,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[159]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13709,7 +13982,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{159}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -13734,7 +14007,7 @@ type WatchLeaderRequest struct {
 
 func (x *WatchLeaderRequest) Reset() {
 	*x = WatchLeaderRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13746,7 +14019,7 @@ func (x *WatchLeaderRequest) String() string {
 func (*WatchLeaderRequest) ProtoMessage() {}
 
 func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[160]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13759,7 +14032,7 @@ func (x *WatchLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderRequest.ProtoReflect.Descriptor instead.
 func (*WatchLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{160}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
 }
 
 type WatchLeaderResponse struct {
@@ -13777,7 +14050,7 @@ type WatchLeaderResponse struct {
 
 func (x *WatchLeaderResponse) Reset() {
 	*x = WatchLeaderResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13789,7 +14062,7 @@ func (x *WatchLeaderResponse) String() string {
 func (*WatchLeaderResponse) ProtoMessage() {}
 
 func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[161]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13802,7 +14075,7 @@ func (x *WatchLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchLeaderResponse.ProtoReflect.Descriptor instead.
 func (*WatchLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{161}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *WatchLeaderResponse) GetServer() string {
@@ -13842,7 +14115,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13854,7 +14127,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[162]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13867,7 +14140,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{162}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -13891,7 +14164,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13903,7 +14176,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[163]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13916,7 +14189,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{163}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -13950,7 +14223,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13962,7 +14235,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[164]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13975,7 +14248,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{164}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -13994,7 +14267,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14006,7 +14279,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[165]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14019,7 +14292,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{165}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -14037,7 +14310,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14049,7 +14322,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[166]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14062,7 +14335,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{166}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -14080,7 +14353,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14092,7 +14365,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[167]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14105,7 +14378,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{167}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -14156,7 +14429,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14168,7 +14441,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[168]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14181,7 +14454,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{168}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -14221,7 +14494,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14233,7 +14506,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[169]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14246,7 +14519,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{169}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -14306,7 +14579,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14318,7 +14591,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[170]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14331,7 +14604,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -14556,7 +14829,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14568,7 +14841,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[171]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14581,7 +14854,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{171}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -14667,7 +14940,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14679,7 +14952,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[172]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14692,7 +14965,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -14801,7 +15074,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14813,7 +15086,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[173]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14826,7 +15099,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{173}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -14879,7 +15152,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14891,7 +15164,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[174]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14904,7 +15177,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -14999,7 +15272,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15011,7 +15284,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[175]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15024,7 +15297,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *Plan) GetCluster() string {
@@ -15101,7 +15374,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15113,7 +15386,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[176]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15126,7 +15399,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -15199,7 +15472,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15211,7 +15484,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[177]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15224,7 +15497,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -15333,7 +15606,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15345,7 +15618,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[178]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15358,7 +15631,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{178}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -15441,7 +15714,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15453,7 +15726,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[179]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15466,7 +15739,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{179}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -15522,7 +15795,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15534,7 +15807,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[180]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15547,7 +15820,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{180}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -15617,7 +15890,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15629,7 +15902,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[181]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15642,7 +15915,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{181}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -15763,7 +16036,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15775,7 +16048,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[182]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15788,7 +16061,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{182}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -15867,7 +16140,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15879,7 +16152,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[183]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15892,7 +16165,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{183}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -15947,7 +16220,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15959,7 +16232,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[184]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15972,7 +16245,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{184}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -16022,7 +16295,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16034,7 +16307,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[185]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16047,7 +16320,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{185}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -16080,7 +16353,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16092,7 +16365,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[186]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16105,7 +16378,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{186}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -16170,7 +16443,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16182,7 +16455,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[187]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16195,7 +16468,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{187}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *ListEventsRequest) GetSince() *durationpb.Duration {
@@ -16258,7 +16531,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16270,7 +16543,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[188]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16283,7 +16556,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{188}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -16338,7 +16611,7 @@ type EventGap struct {
 
 func (x *EventGap) Reset() {
 	*x = EventGap{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16350,7 +16623,7 @@ func (x *EventGap) String() string {
 func (*EventGap) ProtoMessage() {}
 
 func (x *EventGap) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[189]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16363,7 +16636,7 @@ func (x *EventGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventGap.ProtoReflect.Descriptor instead.
 func (*EventGap) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{189}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *EventGap) GetAfterIndex() uint64 {
@@ -16454,7 +16727,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16466,7 +16739,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[190]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16479,7 +16752,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{190}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -16679,7 +16952,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16691,7 +16964,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[191]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16704,7 +16977,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{191}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -16758,7 +17031,7 @@ type CallGroup struct {
 
 func (x *CallGroup) Reset() {
 	*x = CallGroup{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16770,7 +17043,7 @@ func (x *CallGroup) String() string {
 func (*CallGroup) ProtoMessage() {}
 
 func (x *CallGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[192]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16783,7 +17056,7 @@ func (x *CallGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallGroup.ProtoReflect.Descriptor instead.
 func (*CallGroup) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{192}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *CallGroup) GetCommon() *Call {
@@ -16855,7 +17128,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16867,7 +17140,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[193]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16880,7 +17153,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{193}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *Call) GetId() uint64 {
@@ -16959,7 +17232,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16971,7 +17244,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[194]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16984,7 +17257,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{194}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -17043,7 +17316,7 @@ type GrantedResults struct {
 
 func (x *GrantedResults) Reset() {
 	*x = GrantedResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17055,7 +17328,7 @@ func (x *GrantedResults) String() string {
 func (*GrantedResults) ProtoMessage() {}
 
 func (x *GrantedResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[195]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17068,7 +17341,7 @@ func (x *GrantedResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedResults.ProtoReflect.Descriptor instead.
 func (*GrantedResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{195}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *GrantedResults) GetIds() []uint64 {
@@ -17112,7 +17385,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17124,7 +17397,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[196]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17137,7 +17410,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{196}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -17203,7 +17476,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17215,7 +17488,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[197]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17228,7 +17501,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{197}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -17320,7 +17593,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17332,7 +17605,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[199]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17428,7 +17701,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17440,7 +17713,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[204]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17453,7 +17726,7 @@ func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance_Member.ProtoReflect.Descriptor instead.
 func (*KindBalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79, 0}
 }
 
 func (x *KindBalance_Member) GetName() string {
@@ -17526,7 +17799,7 @@ type KindBalance_BusyKey struct {
 
 func (x *KindBalance_BusyKey) Reset() {
 	*x = KindBalance_BusyKey{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17538,7 +17811,7 @@ func (x *KindBalance_BusyKey) String() string {
 func (*KindBalance_BusyKey) ProtoMessage() {}
 
 func (x *KindBalance_BusyKey) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[205]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17551,7 +17824,7 @@ func (x *KindBalance_BusyKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance_BusyKey.ProtoReflect.Descriptor instead.
 func (*KindBalance_BusyKey) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79, 1}
 }
 
 func (x *KindBalance_BusyKey) GetKey() string {
@@ -17585,7 +17858,7 @@ type KindRequests_Key struct {
 
 func (x *KindRequests_Key) Reset() {
 	*x = KindRequests_Key{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[211]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17597,7 +17870,7 @@ func (x *KindRequests_Key) String() string {
 func (*KindRequests_Key) ProtoMessage() {}
 
 func (x *KindRequests_Key) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[211]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17610,7 +17883,7 @@ func (x *KindRequests_Key) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindRequests_Key.ProtoReflect.Descriptor instead.
 func (*KindRequests_Key) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112, 0}
 }
 
 func (x *KindRequests_Key) GetKey() string {
@@ -17638,7 +17911,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[214]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17650,7 +17923,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[214]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17663,7 +17936,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{170, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{174, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -17707,7 +17980,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[216]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17719,7 +17992,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[216]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17732,7 +18005,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -17795,7 +18068,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[217]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17807,7 +18080,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[217]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17820,7 +18093,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -17856,7 +18129,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[218]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17868,7 +18141,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[218]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17881,7 +18154,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{172, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{176, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -17935,7 +18208,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[219]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17947,7 +18220,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[219]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17960,7 +18233,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{179, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -18024,7 +18297,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[220]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18036,7 +18309,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[220]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18049,7 +18322,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{179, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -18114,7 +18387,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[221]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18126,7 +18399,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[221]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18139,7 +18412,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{175, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{179, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -18179,7 +18452,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[222]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18191,7 +18464,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[222]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18204,7 +18477,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{181, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -18250,7 +18523,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[223]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18262,7 +18535,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[223]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18275,7 +18548,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{177, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{181, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -18859,7 +19132,27 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0fSetKindResponse\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\v2\x0e.berth.v1.KindR\x04kind\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\bR\achanged\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xa9\x01\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xa4\x01\n" +
+	"\tKindTable\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
+	"\baccepted\x18\x03 \x01(\bR\baccepted\x12\x14\n" +
+	"\x05stamp\x18\x04 \x01(\x04R\x05stamp\x12 \n" +
+	"\vdevelopment\x18\x05 \x01(\bR\vdevelopment\x12\x1f\n" +
+	"\vbelow_level\x18\x06 \x01(\bR\n" +
+	"belowLevel\")\n" +
+	"\x13GetKindTableRequest\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\"s\n" +
+	"\x16ReportKindTableRequest\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
+	"\x05stamp\x18\x03 \x01(\x04R\x05stamp\x12\x1f\n" +
+	"\vlost_writes\x18\x04 \x01(\bR\n" +
+	"lostWrites\"c\n" +
+	"\x16AcceptKindTableRequest\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12%\n" +
+	"\x05retry\x18\x03 \x01(\v2\x0f.berth.v1.RetryR\x05retry\"\xa9\x01\n" +
 	"\x12RebalancerSettings\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\rR\x04rate\x12\x17\n" +
@@ -19348,12 +19641,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0ePendingUpgrade\x12#\n" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\x12\x18\n" +
 	"\aenables\x18\x02 \x03(\tR\aenables\x12\x1b\n" +
-	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xd4\x03\n" +
+	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xe5\x03\n" +
 	"\aWarning\x12*\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x16.berth.v1.Warning.CodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06server\x18\x04 \x01(\tR\x06server\"\xd6\x02\n" +
+	"\x06server\x18\x04 \x01(\tR\x06server\"\xe7\x02\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fPLACEMENT_LIMIT\x10\x01\x12\x18\n" +
@@ -19366,6 +19659,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0fSETTINGS_DIFFER\x10\a\x12\x18\n" +
 	"\x14CERTIFICATE_EXPIRING\x10\b\x12\x13\n" +
 	"\x0fREPLICAS_DIFFER\x10\t\x12\x0f\n" +
+	"\vLOST_WRITES\x10\n" +
+	"\x12\x0f\n" +
 	"\vSHORT_LEASE\x10\x14\x12\x10\n" +
 	"\fSLOW_NETWORK\x10\x15\x12\x0e\n" +
 	"\n" +
@@ -19941,10 +20236,13 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\bListJobs\x12\x19.berth.v1.ListJobsRequest\x1a\x1a.berth.v1.ListJobsResponse\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/v1/jobs/{kind}\x12o\n" +
 	"\tRetryJobs\x12\x1a.berth.v1.RetryJobsRequest\x1a\x1b.berth.v1.RetryJobsResponse\")\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/jobs/{kind}/{key=**}:retry\x12h\n" +
 	"\aDropJob\x12\x18.berth.v1.DropJobRequest\x1a\x19.berth.v1.DropJobResponse\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/v1/jobs/{kind}/{key=**}:drop\x12f\n" +
-	"\tSweepJobs\x12\x1a.berth.v1.SweepJobsRequest\x1a\x1b.berth.v1.SweepJobsResponse\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/v1/jobs/{kind}:sweep2\xbd\x01\n" +
+	"\tSweepJobs\x12\x1a.berth.v1.SweepJobsRequest\x1a\x1b.berth.v1.SweepJobsResponse\" \x82\xd3\xe4\x93\x02\x1a:\x01*\"\x15/v1/jobs/{kind}:sweep2\x89\x04\n" +
 	"\x05Kinds\x12W\n" +
 	"\tListKinds\x12\x1a.berth.v1.ListKindsRequest\x1a\x1b.berth.v1.ListKindsResponse\"\x11\x82\xd3\xe4\x93\x02\v\x12\t/v1/kinds\x12[\n" +
-	"\aSetKind\x12\x18.berth.v1.SetKindRequest\x1a\x19.berth.v1.SetKindResponse\"\x1b\x82\xd3\xe4\x93\x02\x15:\x01*2\x10/v1/kinds/{name}2\xe3\x01\n" +
+	"\aSetKind\x12\x18.berth.v1.SetKindRequest\x1a\x19.berth.v1.SetKindResponse\"\x1b\x82\xd3\xe4\x93\x02\x15:\x01*2\x10/v1/kinds/{name}\x12b\n" +
+	"\fGetKindTable\x12\x1d.berth.v1.GetKindTableRequest\x1a\x13.berth.v1.KindTable\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/v1/kinds/{kind}/table\x12r\n" +
+	"\x0fReportKindTable\x12 .berth.v1.ReportKindTableRequest\x1a\x13.berth.v1.KindTable\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/v1/kinds/{kind}/table:report\x12r\n" +
+	"\x0fAcceptKindTable\x12 .berth.v1.AcceptKindTableRequest\x1a\x13.berth.v1.KindTable\"(\x82\xd3\xe4\x93\x02\":\x01*\"\x1d/v1/kinds/{kind}/table:accept2\xe3\x01\n" +
 	"\n" +
 	"Rebalancer\x12h\n" +
 	"\rGetRebalancer\x12\x1e.berth.v1.GetRebalancerRequest\x1a\x1f.berth.v1.GetRebalancerResponse\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/v1/rebalancer\x12k\n" +
@@ -19992,7 +20290,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 16)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 224)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 228)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -20082,190 +20380,194 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*ListKindsResponse)(nil),          // 85: berth.v1.ListKindsResponse
 	(*SetKindRequest)(nil),             // 86: berth.v1.SetKindRequest
 	(*SetKindResponse)(nil),            // 87: berth.v1.SetKindResponse
-	(*RebalancerSettings)(nil),         // 88: berth.v1.RebalancerSettings
-	(*GetRebalancerRequest)(nil),       // 89: berth.v1.GetRebalancerRequest
-	(*GetRebalancerResponse)(nil),      // 90: berth.v1.GetRebalancerResponse
-	(*KindBalance)(nil),                // 91: berth.v1.KindBalance
-	(*SetRebalancerRequest)(nil),       // 92: berth.v1.SetRebalancerRequest
-	(*SetRebalancerResponse)(nil),      // 93: berth.v1.SetRebalancerResponse
-	(*Session)(nil),                    // 94: berth.v1.Session
-	(*OpenSessionRequest)(nil),         // 95: berth.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),        // 96: berth.v1.OpenSessionResponse
-	(*KeepSessionRequest)(nil),         // 97: berth.v1.KeepSessionRequest
-	(*KeepSessionResponse)(nil),        // 98: berth.v1.KeepSessionResponse
-	(*LostLock)(nil),                   // 99: berth.v1.LostLock
-	(*CloseSessionRequest)(nil),        // 100: berth.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),       // 101: berth.v1.CloseSessionResponse
-	(*ListSessionsRequest)(nil),        // 102: berth.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 103: berth.v1.ListSessionsResponse
-	(*LockMode)(nil),                   // 104: berth.v1.LockMode
-	(*Lock)(nil),                       // 105: berth.v1.Lock
-	(*LockClaim)(nil),                  // 106: berth.v1.LockClaim
-	(*AcquireLockRequest)(nil),         // 107: berth.v1.AcquireLockRequest
-	(*AcquireLockResponse)(nil),        // 108: berth.v1.AcquireLockResponse
-	(*RenewLockRequest)(nil),           // 109: berth.v1.RenewLockRequest
-	(*RenewLockResponse)(nil),          // 110: berth.v1.RenewLockResponse
-	(*ReleaseLockRequest)(nil),         // 111: berth.v1.ReleaseLockRequest
-	(*ReleaseLockResponse)(nil),        // 112: berth.v1.ReleaseLockResponse
-	(*BreakLockRequest)(nil),           // 113: berth.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),          // 114: berth.v1.BreakLockResponse
-	(*GetLockRequest)(nil),             // 115: berth.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 116: berth.v1.GetLockResponse
-	(*ListLocksRequest)(nil),           // 117: berth.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 118: berth.v1.ListLocksResponse
-	(*Held)(nil),                       // 119: berth.v1.Held
-	(*FromMember)(nil),                 // 120: berth.v1.FromMember
-	(*Join)(nil),                       // 121: berth.v1.Join
-	(*Resume)(nil),                     // 122: berth.v1.Resume
-	(*Keepalive)(nil),                  // 123: berth.v1.Keepalive
-	(*KindRequests)(nil),               // 124: berth.v1.KindRequests
-	(*Confirm)(nil),                    // 125: berth.v1.Confirm
-	(*Failed)(nil),                     // 126: berth.v1.Failed
-	(*Failure)(nil),                    // 127: berth.v1.Failure
-	(*Released)(nil),                   // 128: berth.v1.Released
-	(*Drain)(nil),                      // 129: berth.v1.Drain
-	(*Leave)(nil),                      // 130: berth.v1.Leave
-	(*Starting)(nil),                   // 131: berth.v1.Starting
-	(*Started)(nil),                    // 132: berth.v1.Started
-	(*DeclareStopped)(nil),             // 133: berth.v1.DeclareStopped
-	(*DeclaredStopped)(nil),            // 134: berth.v1.DeclaredStopped
-	(*ToMember)(nil),                   // 135: berth.v1.ToMember
-	(*Welcome)(nil),                    // 136: berth.v1.Welcome
-	(*Alive)(nil),                      // 137: berth.v1.Alive
-	(*Gone)(nil),                       // 138: berth.v1.Gone
-	(*Activate)(nil),                   // 139: berth.v1.Activate
-	(*Owned)(nil),                      // 140: berth.v1.Owned
-	(*Stop)(nil),                       // 141: berth.v1.Stop
-	(*Outcome)(nil),                    // 142: berth.v1.Outcome
-	(*HeldOutcome)(nil),                // 143: berth.v1.HeldOutcome
-	(*AlarmOrders)(nil),                // 144: berth.v1.AlarmOrders
-	(*AlarmOrder)(nil),                 // 145: berth.v1.AlarmOrder
-	(*AlarmReports)(nil),               // 146: berth.v1.AlarmReports
-	(*AlarmReport)(nil),                // 147: berth.v1.AlarmReport
-	(*AlarmOutcomes)(nil),              // 148: berth.v1.AlarmOutcomes
-	(*AlarmOutcome)(nil),               // 149: berth.v1.AlarmOutcome
-	(*Redirect)(nil),                   // 150: berth.v1.Redirect
-	(*Left)(nil),                       // 151: berth.v1.Left
-	(*Cordon)(nil),                     // 152: berth.v1.Cordon
-	(*Cordoned)(nil),                   // 153: berth.v1.Cordoned
-	(*JobCall)(nil),                    // 154: berth.v1.JobCall
-	(*JobList)(nil),                    // 155: berth.v1.JobList
-	(*JobReply)(nil),                   // 156: berth.v1.JobReply
-	(*StatusRequest)(nil),              // 157: berth.v1.StatusRequest
-	(*StatusResponse)(nil),             // 158: berth.v1.StatusResponse
-	(*StuckJobs)(nil),                  // 159: berth.v1.StuckJobs
-	(*OverdueAlarm)(nil),               // 160: berth.v1.OverdueAlarm
-	(*UnevenKind)(nil),                 // 161: berth.v1.UnevenKind
-	(*KeptWait)(nil),                   // 162: berth.v1.KeptWait
-	(*PendingUpgrade)(nil),             // 163: berth.v1.PendingUpgrade
-	(*Warning)(nil),                    // 164: berth.v1.Warning
-	(*CallerRate)(nil),                 // 165: berth.v1.CallerRate
-	(*RequestFailures)(nil),            // 166: berth.v1.RequestFailures
-	(*ServerInfo)(nil),                 // 167: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 168: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 169: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 170: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 171: berth.v1.DiscoverResponse
-	(*Revocations)(nil),                // 172: berth.v1.Revocations
-	(*RevokeRequest)(nil),              // 173: berth.v1.RevokeRequest
-	(*RevokeResponse)(nil),             // 174: berth.v1.RevokeResponse
-	(*Servers)(nil),                    // 175: berth.v1.Servers
-	(*WatchLeaderRequest)(nil),         // 176: berth.v1.WatchLeaderRequest
-	(*WatchLeaderResponse)(nil),        // 177: berth.v1.WatchLeaderResponse
-	(*RemoveServerRequest)(nil),        // 178: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 179: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 180: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 181: berth.v1.TransferLeadershipResponse
-	(*FinalizeUpgradeRequest)(nil),     // 182: berth.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),    // 183: berth.v1.FinalizeUpgradeResponse
-	(*SaveRequest)(nil),                // 184: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 185: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 186: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 187: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 188: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 189: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 190: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 191: berth.v1.Plan
-	(*PlanMove)(nil),                   // 192: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 193: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 194: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 195: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 196: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 197: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 198: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 199: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 200: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 201: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 202: berth.v1.WatchRecord
-	(*ListEventsRequest)(nil),          // 203: berth.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 204: berth.v1.ListEventsResponse
-	(*EventGap)(nil),                   // 205: berth.v1.EventGap
-	(*Event)(nil),                      // 206: berth.v1.Event
-	(*CallBatch)(nil),                  // 207: berth.v1.CallBatch
-	(*CallGroup)(nil),                  // 208: berth.v1.CallGroup
-	(*Call)(nil),                       // 209: berth.v1.Call
-	(*ResultBatch)(nil),                // 210: berth.v1.ResultBatch
-	(*GrantedResults)(nil),             // 211: berth.v1.GrantedResults
-	(*SettledResults)(nil),             // 212: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 213: berth.v1.CallResult
-	nil,                                // 214: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 215: berth.v1.Explanation.Candidate
-	nil,                                // 216: berth.v1.CountGroup.LabelsEntry
-	nil,                                // 217: berth.v1.Member.LabelsEntry
-	nil,                                // 218: berth.v1.Kind.RequireEntry
-	nil,                                // 219: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 220: berth.v1.KindBalance.Member
-	(*KindBalance_BusyKey)(nil),        // 221: berth.v1.KindBalance.BusyKey
-	nil,                                // 222: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 223: berth.v1.Join.IdleTimeoutMsEntry
-	nil,                                // 224: berth.v1.Resume.MaxActivatingEntry
-	nil,                                // 225: berth.v1.Resume.IdleTimeoutMsEntry
-	nil,                                // 226: berth.v1.Keepalive.StuckJobsEntry
-	(*KindRequests_Key)(nil),           // 227: berth.v1.KindRequests.Key
-	nil,                                // 228: berth.v1.Welcome.PeerKeysEntry
-	nil,                                // 229: berth.v1.ServerStatusResponse.SettingsEntry
-	(*SnapshotInfo_KindCount)(nil),     // 230: berth.v1.SnapshotInfo.KindCount
-	nil,                                // 231: berth.v1.SnapshotInfo.ClusterSettingsEntry
-	(*SnapshotDiff_Counts)(nil),        // 232: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 233: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 234: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 235: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 236: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 237: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 238: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 239: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 240: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 241: google.protobuf.Duration
+	(*KindTable)(nil),                  // 88: berth.v1.KindTable
+	(*GetKindTableRequest)(nil),        // 89: berth.v1.GetKindTableRequest
+	(*ReportKindTableRequest)(nil),     // 90: berth.v1.ReportKindTableRequest
+	(*AcceptKindTableRequest)(nil),     // 91: berth.v1.AcceptKindTableRequest
+	(*RebalancerSettings)(nil),         // 92: berth.v1.RebalancerSettings
+	(*GetRebalancerRequest)(nil),       // 93: berth.v1.GetRebalancerRequest
+	(*GetRebalancerResponse)(nil),      // 94: berth.v1.GetRebalancerResponse
+	(*KindBalance)(nil),                // 95: berth.v1.KindBalance
+	(*SetRebalancerRequest)(nil),       // 96: berth.v1.SetRebalancerRequest
+	(*SetRebalancerResponse)(nil),      // 97: berth.v1.SetRebalancerResponse
+	(*Session)(nil),                    // 98: berth.v1.Session
+	(*OpenSessionRequest)(nil),         // 99: berth.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 100: berth.v1.OpenSessionResponse
+	(*KeepSessionRequest)(nil),         // 101: berth.v1.KeepSessionRequest
+	(*KeepSessionResponse)(nil),        // 102: berth.v1.KeepSessionResponse
+	(*LostLock)(nil),                   // 103: berth.v1.LostLock
+	(*CloseSessionRequest)(nil),        // 104: berth.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 105: berth.v1.CloseSessionResponse
+	(*ListSessionsRequest)(nil),        // 106: berth.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 107: berth.v1.ListSessionsResponse
+	(*LockMode)(nil),                   // 108: berth.v1.LockMode
+	(*Lock)(nil),                       // 109: berth.v1.Lock
+	(*LockClaim)(nil),                  // 110: berth.v1.LockClaim
+	(*AcquireLockRequest)(nil),         // 111: berth.v1.AcquireLockRequest
+	(*AcquireLockResponse)(nil),        // 112: berth.v1.AcquireLockResponse
+	(*RenewLockRequest)(nil),           // 113: berth.v1.RenewLockRequest
+	(*RenewLockResponse)(nil),          // 114: berth.v1.RenewLockResponse
+	(*ReleaseLockRequest)(nil),         // 115: berth.v1.ReleaseLockRequest
+	(*ReleaseLockResponse)(nil),        // 116: berth.v1.ReleaseLockResponse
+	(*BreakLockRequest)(nil),           // 117: berth.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),          // 118: berth.v1.BreakLockResponse
+	(*GetLockRequest)(nil),             // 119: berth.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 120: berth.v1.GetLockResponse
+	(*ListLocksRequest)(nil),           // 121: berth.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 122: berth.v1.ListLocksResponse
+	(*Held)(nil),                       // 123: berth.v1.Held
+	(*FromMember)(nil),                 // 124: berth.v1.FromMember
+	(*Join)(nil),                       // 125: berth.v1.Join
+	(*Resume)(nil),                     // 126: berth.v1.Resume
+	(*Keepalive)(nil),                  // 127: berth.v1.Keepalive
+	(*KindRequests)(nil),               // 128: berth.v1.KindRequests
+	(*Confirm)(nil),                    // 129: berth.v1.Confirm
+	(*Failed)(nil),                     // 130: berth.v1.Failed
+	(*Failure)(nil),                    // 131: berth.v1.Failure
+	(*Released)(nil),                   // 132: berth.v1.Released
+	(*Drain)(nil),                      // 133: berth.v1.Drain
+	(*Leave)(nil),                      // 134: berth.v1.Leave
+	(*Starting)(nil),                   // 135: berth.v1.Starting
+	(*Started)(nil),                    // 136: berth.v1.Started
+	(*DeclareStopped)(nil),             // 137: berth.v1.DeclareStopped
+	(*DeclaredStopped)(nil),            // 138: berth.v1.DeclaredStopped
+	(*ToMember)(nil),                   // 139: berth.v1.ToMember
+	(*Welcome)(nil),                    // 140: berth.v1.Welcome
+	(*Alive)(nil),                      // 141: berth.v1.Alive
+	(*Gone)(nil),                       // 142: berth.v1.Gone
+	(*Activate)(nil),                   // 143: berth.v1.Activate
+	(*Owned)(nil),                      // 144: berth.v1.Owned
+	(*Stop)(nil),                       // 145: berth.v1.Stop
+	(*Outcome)(nil),                    // 146: berth.v1.Outcome
+	(*HeldOutcome)(nil),                // 147: berth.v1.HeldOutcome
+	(*AlarmOrders)(nil),                // 148: berth.v1.AlarmOrders
+	(*AlarmOrder)(nil),                 // 149: berth.v1.AlarmOrder
+	(*AlarmReports)(nil),               // 150: berth.v1.AlarmReports
+	(*AlarmReport)(nil),                // 151: berth.v1.AlarmReport
+	(*AlarmOutcomes)(nil),              // 152: berth.v1.AlarmOutcomes
+	(*AlarmOutcome)(nil),               // 153: berth.v1.AlarmOutcome
+	(*Redirect)(nil),                   // 154: berth.v1.Redirect
+	(*Left)(nil),                       // 155: berth.v1.Left
+	(*Cordon)(nil),                     // 156: berth.v1.Cordon
+	(*Cordoned)(nil),                   // 157: berth.v1.Cordoned
+	(*JobCall)(nil),                    // 158: berth.v1.JobCall
+	(*JobList)(nil),                    // 159: berth.v1.JobList
+	(*JobReply)(nil),                   // 160: berth.v1.JobReply
+	(*StatusRequest)(nil),              // 161: berth.v1.StatusRequest
+	(*StatusResponse)(nil),             // 162: berth.v1.StatusResponse
+	(*StuckJobs)(nil),                  // 163: berth.v1.StuckJobs
+	(*OverdueAlarm)(nil),               // 164: berth.v1.OverdueAlarm
+	(*UnevenKind)(nil),                 // 165: berth.v1.UnevenKind
+	(*KeptWait)(nil),                   // 166: berth.v1.KeptWait
+	(*PendingUpgrade)(nil),             // 167: berth.v1.PendingUpgrade
+	(*Warning)(nil),                    // 168: berth.v1.Warning
+	(*CallerRate)(nil),                 // 169: berth.v1.CallerRate
+	(*RequestFailures)(nil),            // 170: berth.v1.RequestFailures
+	(*ServerInfo)(nil),                 // 171: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 172: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 173: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 174: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 175: berth.v1.DiscoverResponse
+	(*Revocations)(nil),                // 176: berth.v1.Revocations
+	(*RevokeRequest)(nil),              // 177: berth.v1.RevokeRequest
+	(*RevokeResponse)(nil),             // 178: berth.v1.RevokeResponse
+	(*Servers)(nil),                    // 179: berth.v1.Servers
+	(*WatchLeaderRequest)(nil),         // 180: berth.v1.WatchLeaderRequest
+	(*WatchLeaderResponse)(nil),        // 181: berth.v1.WatchLeaderResponse
+	(*RemoveServerRequest)(nil),        // 182: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 183: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 184: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 185: berth.v1.TransferLeadershipResponse
+	(*FinalizeUpgradeRequest)(nil),     // 186: berth.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),    // 187: berth.v1.FinalizeUpgradeResponse
+	(*SaveRequest)(nil),                // 188: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 189: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 190: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 191: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 192: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 193: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 194: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 195: berth.v1.Plan
+	(*PlanMove)(nil),                   // 196: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 197: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 198: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 199: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 200: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 201: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 202: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 203: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 204: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 205: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 206: berth.v1.WatchRecord
+	(*ListEventsRequest)(nil),          // 207: berth.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 208: berth.v1.ListEventsResponse
+	(*EventGap)(nil),                   // 209: berth.v1.EventGap
+	(*Event)(nil),                      // 210: berth.v1.Event
+	(*CallBatch)(nil),                  // 211: berth.v1.CallBatch
+	(*CallGroup)(nil),                  // 212: berth.v1.CallGroup
+	(*Call)(nil),                       // 213: berth.v1.Call
+	(*ResultBatch)(nil),                // 214: berth.v1.ResultBatch
+	(*GrantedResults)(nil),             // 215: berth.v1.GrantedResults
+	(*SettledResults)(nil),             // 216: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 217: berth.v1.CallResult
+	nil,                                // 218: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 219: berth.v1.Explanation.Candidate
+	nil,                                // 220: berth.v1.CountGroup.LabelsEntry
+	nil,                                // 221: berth.v1.Member.LabelsEntry
+	nil,                                // 222: berth.v1.Kind.RequireEntry
+	nil,                                // 223: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 224: berth.v1.KindBalance.Member
+	(*KindBalance_BusyKey)(nil),        // 225: berth.v1.KindBalance.BusyKey
+	nil,                                // 226: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 227: berth.v1.Join.IdleTimeoutMsEntry
+	nil,                                // 228: berth.v1.Resume.MaxActivatingEntry
+	nil,                                // 229: berth.v1.Resume.IdleTimeoutMsEntry
+	nil,                                // 230: berth.v1.Keepalive.StuckJobsEntry
+	(*KindRequests_Key)(nil),           // 231: berth.v1.KindRequests.Key
+	nil,                                // 232: berth.v1.Welcome.PeerKeysEntry
+	nil,                                // 233: berth.v1.ServerStatusResponse.SettingsEntry
+	(*SnapshotInfo_KindCount)(nil),     // 234: berth.v1.SnapshotInfo.KindCount
+	nil,                                // 235: berth.v1.SnapshotInfo.ClusterSettingsEntry
+	(*SnapshotDiff_Counts)(nil),        // 236: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 237: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 238: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 239: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 240: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 241: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 242: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 243: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 244: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 245: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	240, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	244, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	241, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	241, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	214, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	241, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	245, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	245, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	218, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	245, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	241, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	245, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	17,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	20,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	24,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	240, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	240, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	240, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	240, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	215, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	240, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	244, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	244, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	244, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	244, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	219, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	244, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	25,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
 	45,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
 	48,  // 21: berth.v1.Explanation.alarm:type_name -> berth.v1.Alarm
-	241, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	241, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	241, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	245, // 22: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	245, // 23: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	245, // 24: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	16,  // 25: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 26: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	241, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	245, // 27: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	28,  // 28: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	20,  // 29: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	17,  // 30: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -20279,15 +20581,15 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	30,  // 38: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
 	35,  // 39: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
 	20,  // 40: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	212, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
+	216, // 41: berth.v1.BatchPlaceResponse.settled:type_name -> berth.v1.SettledResults
 	17,  // 42: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	21,  // 43: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	29,  // 44: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	241, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	245, // 45: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	17,  // 46: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	20,  // 47: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	29,  // 48: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	241, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	245, // 49: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	17,  // 50: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	20,  // 51: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 52: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
@@ -20300,30 +20602,30 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	44,  // 59: berth.v1.CountResponse.groups:type_name -> berth.v1.CountGroup
 	20,  // 60: berth.v1.CountResponse.read:type_name -> berth.v1.Read
 	0,   // 61: berth.v1.CountGroup.phase:type_name -> berth.v1.Placement.Phase
-	216, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
+	220, // 62: berth.v1.CountGroup.labels:type_name -> berth.v1.CountGroup.LabelsEntry
 	17,  // 63: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
 	30,  // 64: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
-	240, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	244, // 65: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
 	2,   // 66: berth.v1.ListKeptRequest.level:type_name -> berth.v1.Level.Name
 	45,  // 67: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
 	20,  // 68: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
-	240, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
-	241, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
+	244, // 69: berth.v1.Alarm.due:type_name -> google.protobuf.Timestamp
+	245, // 70: berth.v1.Alarm.overdue:type_name -> google.protobuf.Duration
 	2,   // 71: berth.v1.ListAlarmsRequest.level:type_name -> berth.v1.Level.Name
 	48,  // 72: berth.v1.ListAlarmsResponse.alarms:type_name -> berth.v1.Alarm
 	20,  // 73: berth.v1.ListAlarmsResponse.read:type_name -> berth.v1.Read
 	29,  // 74: berth.v1.ClearAlarmRequest.retry:type_name -> berth.v1.Retry
 	20,  // 75: berth.v1.ClearAlarmResponse.read:type_name -> berth.v1.Read
 	3,   // 76: berth.v1.Job.state:type_name -> berth.v1.Job.State
-	240, // 77: berth.v1.Job.due:type_name -> google.protobuf.Timestamp
-	240, // 78: berth.v1.Job.failed_at:type_name -> google.protobuf.Timestamp
-	240, // 79: berth.v1.Job.running_since:type_name -> google.protobuf.Timestamp
+	244, // 77: berth.v1.Job.due:type_name -> google.protobuf.Timestamp
+	244, // 78: berth.v1.Job.failed_at:type_name -> google.protobuf.Timestamp
+	244, // 79: berth.v1.Job.running_since:type_name -> google.protobuf.Timestamp
 	53,  // 80: berth.v1.ListJobsResponse.jobs:type_name -> berth.v1.Job
 	21,  // 81: berth.v1.ListJobsResponse.unreadable:type_name -> berth.v1.Error
 	53,  // 82: berth.v1.DropJobResponse.job:type_name -> berth.v1.Job
-	217, // 83: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	221, // 83: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	4,   // 84: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	241, // 85: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	245, // 85: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	2,   // 86: berth.v1.ListMembersRequest.level:type_name -> berth.v1.Level.Name
 	62,  // 87: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	20,  // 88: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
@@ -20333,384 +20635,391 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	29,  // 92: berth.v1.CordonMemberRequest.retry:type_name -> berth.v1.Retry
 	62,  // 93: berth.v1.CordonMemberResponse.member:type_name -> berth.v1.Member
 	20,  // 94: berth.v1.CordonMemberResponse.read:type_name -> berth.v1.Read
-	241, // 95: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	245, // 95: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	20,  // 96: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
 	20,  // 97: berth.v1.DeclareStoppedResponse.read:type_name -> berth.v1.Read
 	74,  // 98: berth.v1.ReportWaitsRequest.waits:type_name -> berth.v1.TurnWait
 	74,  // 99: berth.v1.ReportWaitsResponse.victims:type_name -> berth.v1.TurnWait
-	240, // 100: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	240, // 101: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	244, // 100: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	244, // 101: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	2,   // 102: berth.v1.ListBlocksRequest.level:type_name -> berth.v1.Level.Name
 	76,  // 103: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	20,  // 104: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	241, // 105: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	245, // 105: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	29,  // 106: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	76,  // 107: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	17,  // 108: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
 	20,  // 109: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
 	29,  // 110: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	20,  // 111: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	218, // 112: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	241, // 113: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	222, // 112: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	245, // 113: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	2,   // 114: berth.v1.ListKindsRequest.level:type_name -> berth.v1.Level.Name
 	83,  // 115: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	20,  // 116: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	29,  // 117: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	219, // 118: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	241, // 119: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	223, // 118: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	245, // 119: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	83,  // 120: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	20,  // 121: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	241, // 122: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
-	88,  // 123: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	91,  // 124: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
-	20,  // 125: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
-	5,   // 126: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	220, // 127: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	221, // 128: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
-	241, // 129: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
-	29,  // 130: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
-	88,  // 131: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	20,  // 132: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	241, // 133: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	241, // 134: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	241, // 135: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	29,  // 136: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
-	94,  // 137: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
-	20,  // 138: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	241, // 139: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
-	99,  // 140: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
-	29,  // 141: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
-	20,  // 142: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
-	2,   // 143: berth.v1.ListSessionsRequest.level:type_name -> berth.v1.Level.Name
-	94,  // 144: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
-	20,  // 145: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
-	106, // 146: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
-	6,   // 147: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
-	7,   // 148: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	241, // 149: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	240, // 150: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
-	6,   // 151: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	241, // 152: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	241, // 153: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
-	29,  // 154: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	241, // 155: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	241, // 156: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
-	20,  // 157: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	241, // 158: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
-	99,  // 159: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
-	29,  // 160: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
-	20,  // 161: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
-	29,  // 162: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
-	105, // 163: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	241, // 164: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
-	20,  // 165: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
-	2,   // 166: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
-	105, // 167: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
-	20,  // 168: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
-	2,   // 169: berth.v1.ListLocksRequest.level:type_name -> berth.v1.Level.Name
-	105, // 170: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
-	20,  // 171: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
-	121, // 172: berth.v1.FromMember.join:type_name -> berth.v1.Join
-	122, // 173: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
-	123, // 174: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
-	125, // 175: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
-	126, // 176: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
-	128, // 177: berth.v1.FromMember.released:type_name -> berth.v1.Released
-	129, // 178: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
-	130, // 179: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
-	152, // 180: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
-	131, // 181: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
-	132, // 182: berth.v1.FromMember.started:type_name -> berth.v1.Started
-	133, // 183: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
-	146, // 184: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
-	156, // 185: berth.v1.FromMember.job_reply:type_name -> berth.v1.JobReply
-	62,  // 186: berth.v1.Join.member:type_name -> berth.v1.Member
-	29,  // 187: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	222, // 188: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	223, // 189: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
-	224, // 190: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	225, // 191: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
-	124, // 192: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
-	226, // 193: berth.v1.Keepalive.stuck_jobs:type_name -> berth.v1.Keepalive.StuckJobsEntry
-	241, // 194: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
-	227, // 195: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
-	119, // 196: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	127, // 197: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	119, // 198: berth.v1.Failure.held:type_name -> berth.v1.Held
-	119, // 199: berth.v1.Released.held:type_name -> berth.v1.Held
-	127, // 200: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	119, // 201: berth.v1.Starting.held:type_name -> berth.v1.Held
-	119, // 202: berth.v1.Started.held:type_name -> berth.v1.Held
-	136, // 203: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	137, // 204: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	138, // 205: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	139, // 206: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	141, // 207: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	142, // 208: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	150, // 209: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	151, // 210: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	153, // 211: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
-	134, // 212: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
-	140, // 213: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
-	144, // 214: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
-	148, // 215: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
-	154, // 216: berth.v1.ToMember.job_call:type_name -> berth.v1.JobCall
-	241, // 217: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	175, // 218: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
-	172, // 219: berth.v1.Welcome.revocations:type_name -> berth.v1.Revocations
-	228, // 220: berth.v1.Welcome.peer_keys:type_name -> berth.v1.Welcome.PeerKeysEntry
-	241, // 221: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	175, // 222: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	172, // 223: berth.v1.Alive.revocations:type_name -> berth.v1.Revocations
-	119, // 224: berth.v1.Activate.held:type_name -> berth.v1.Held
-	119, // 225: berth.v1.Owned.held:type_name -> berth.v1.Held
-	119, // 226: berth.v1.Stop.held:type_name -> berth.v1.Held
-	143, // 227: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	119, // 228: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	145, // 229: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
-	119, // 230: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
-	147, // 231: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
-	8,   // 232: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
-	119, // 233: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
-	149, // 234: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
-	241, // 235: berth.v1.JobCall.timeout:type_name -> google.protobuf.Duration
-	54,  // 236: berth.v1.JobCall.list:type_name -> berth.v1.ListJobsRequest
-	56,  // 237: berth.v1.JobCall.retry:type_name -> berth.v1.RetryJobsRequest
-	58,  // 238: berth.v1.JobCall.drop:type_name -> berth.v1.DropJobRequest
-	60,  // 239: berth.v1.JobCall.sweep:type_name -> berth.v1.SweepJobsRequest
-	155, // 240: berth.v1.JobCall.inspect:type_name -> berth.v1.JobList
-	16,  // 241: berth.v1.JobCall.repaired:type_name -> berth.v1.Identity
-	241, // 242: berth.v1.JobCall.age:type_name -> google.protobuf.Duration
-	53,  // 243: berth.v1.JobList.jobs:type_name -> berth.v1.Job
-	21,  // 244: berth.v1.JobReply.error:type_name -> berth.v1.Error
-	55,  // 245: berth.v1.JobReply.list:type_name -> berth.v1.ListJobsResponse
-	57,  // 246: berth.v1.JobReply.retry:type_name -> berth.v1.RetryJobsResponse
-	59,  // 247: berth.v1.JobReply.drop:type_name -> berth.v1.DropJobResponse
-	61,  // 248: berth.v1.JobReply.sweep:type_name -> berth.v1.SweepJobsResponse
-	155, // 249: berth.v1.JobReply.inspect:type_name -> berth.v1.JobList
-	167, // 250: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	20,  // 251: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	25,  // 252: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	162, // 253: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
-	164, // 254: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
-	240, // 255: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
-	166, // 256: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
-	163, // 257: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
-	165, // 258: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
-	161, // 259: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
-	160, // 260: berth.v1.StatusResponse.overdue_alarm:type_name -> berth.v1.OverdueAlarm
-	159, // 261: berth.v1.StatusResponse.stuck_jobs:type_name -> berth.v1.StuckJobs
-	241, // 262: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
-	9,   // 263: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
-	1,   // 264: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	241, // 265: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 266: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	240, // 267: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	241, // 268: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	241, // 269: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	167, // 270: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
-	229, // 271: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
-	175, // 272: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	172, // 273: berth.v1.DiscoverResponse.revocations:type_name -> berth.v1.Revocations
-	172, // 274: berth.v1.RevokeResponse.revocations:type_name -> berth.v1.Revocations
-	20,  // 275: berth.v1.RevokeResponse.read:type_name -> berth.v1.Read
-	20,  // 276: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	20,  // 277: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
-	2,   // 278: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
-	230, // 279: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	62,  // 280: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	83,  // 281: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	240, // 282: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
-	231, // 283: berth.v1.SnapshotInfo.cluster_settings:type_name -> berth.v1.SnapshotInfo.ClusterSettingsEntry
-	186, // 284: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	186, // 285: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	186, // 286: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	232, // 287: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	232, // 288: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	233, // 289: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	234, // 290: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	189, // 291: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	10,  // 292: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	106, // 293: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	106, // 294: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	11,  // 295: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	17,  // 296: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	17,  // 297: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	189, // 298: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	233, // 299: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	234, // 300: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	235, // 301: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	236, // 302: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	237, // 303: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	238, // 304: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	194, // 305: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	12,  // 306: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	21,  // 307: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	2,   // 308: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
-	197, // 309: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	20,  // 310: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	240, // 311: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	13,  // 312: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	15,  // 313: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	201, // 314: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	202, // 315: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	206, // 316: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	200, // 317: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	240, // 318: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	14,  // 319: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	17,  // 320: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	62,  // 321: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	105, // 322: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	94,  // 323: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	83,  // 324: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	76,  // 325: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	241, // 326: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
-	15,  // 327: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
-	2,   // 328: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
-	206, // 329: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
-	205, // 330: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
-	20,  // 331: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
-	240, // 332: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
-	240, // 333: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
-	240, // 334: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	15,  // 335: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	62,  // 336: berth.v1.Event.joined:type_name -> berth.v1.Member
-	6,   // 337: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	76,  // 338: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	240, // 339: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	83,  // 340: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
-	83,  // 341: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
-	209, // 342: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	208, // 343: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
-	209, // 344: berth.v1.CallGroup.common:type_name -> berth.v1.Call
-	22,  // 345: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	31,  // 346: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	107, // 347: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	111, // 348: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	36,  // 349: berth.v1.Call.remove:type_name -> berth.v1.RemoveRequest
-	213, // 350: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	20,  // 351: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	212, // 352: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	211, // 353: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
-	17,  // 354: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	21,  // 355: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	23,  // 356: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	32,  // 357: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	108, // 358: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	112, // 359: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	37,  // 360: berth.v1.CallResult.remove:type_name -> berth.v1.RemoveResponse
-	83,  // 361: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	83,  // 362: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	239, // 363: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	22,  // 364: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	26,  // 365: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	31,  // 366: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	33,  // 367: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	36,  // 368: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	38,  // 369: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	40,  // 370: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	42,  // 371: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
-	46,  // 372: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
-	49,  // 373: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
-	51,  // 374: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
-	195, // 375: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	198, // 376: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	63,  // 377: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	65,  // 378: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	67,  // 379: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
-	69,  // 380: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	71,  // 381: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
-	120, // 382: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	73,  // 383: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
-	77,  // 384: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	79,  // 385: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	81,  // 386: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	54,  // 387: berth.v1.Jobs.ListJobs:input_type -> berth.v1.ListJobsRequest
-	56,  // 388: berth.v1.Jobs.RetryJobs:input_type -> berth.v1.RetryJobsRequest
-	58,  // 389: berth.v1.Jobs.DropJob:input_type -> berth.v1.DropJobRequest
-	60,  // 390: berth.v1.Jobs.SweepJobs:input_type -> berth.v1.SweepJobsRequest
-	84,  // 391: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	86,  // 392: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	89,  // 393: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	92,  // 394: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	95,  // 395: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	97,  // 396: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	100, // 397: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	102, // 398: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	107, // 399: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	109, // 400: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	111, // 401: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	113, // 402: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	115, // 403: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	117, // 404: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	157, // 405: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	168, // 406: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	170, // 407: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	176, // 408: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
-	203, // 409: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
-	178, // 410: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	180, // 411: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	182, // 412: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
-	173, // 413: berth.v1.Cluster.Revoke:input_type -> berth.v1.RevokeRequest
-	184, // 414: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	207, // 415: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	23,  // 416: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	27,  // 417: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	32,  // 418: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	34,  // 419: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	37,  // 420: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	39,  // 421: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	41,  // 422: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	43,  // 423: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
-	47,  // 424: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
-	50,  // 425: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
-	52,  // 426: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
-	196, // 427: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	199, // 428: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	64,  // 429: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	66,  // 430: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	68,  // 431: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
-	70,  // 432: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	72,  // 433: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
-	135, // 434: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	75,  // 435: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
-	78,  // 436: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	80,  // 437: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	82,  // 438: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	55,  // 439: berth.v1.Jobs.ListJobs:output_type -> berth.v1.ListJobsResponse
-	57,  // 440: berth.v1.Jobs.RetryJobs:output_type -> berth.v1.RetryJobsResponse
-	59,  // 441: berth.v1.Jobs.DropJob:output_type -> berth.v1.DropJobResponse
-	61,  // 442: berth.v1.Jobs.SweepJobs:output_type -> berth.v1.SweepJobsResponse
-	85,  // 443: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	87,  // 444: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	90,  // 445: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	93,  // 446: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	96,  // 447: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	98,  // 448: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	101, // 449: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	103, // 450: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	108, // 451: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	110, // 452: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	112, // 453: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	114, // 454: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	116, // 455: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	118, // 456: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	158, // 457: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	169, // 458: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	171, // 459: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	177, // 460: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
-	204, // 461: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
-	179, // 462: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	181, // 463: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	183, // 464: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
-	174, // 465: berth.v1.Cluster.Revoke:output_type -> berth.v1.RevokeResponse
-	185, // 466: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	210, // 467: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	416, // [416:468] is the sub-list for method output_type
-	364, // [364:416] is the sub-list for method input_type
-	364, // [364:364] is the sub-list for extension type_name
-	364, // [364:364] is the sub-list for extension extendee
-	0,   // [0:364] is the sub-list for field type_name
+	29,  // 122: berth.v1.AcceptKindTableRequest.retry:type_name -> berth.v1.Retry
+	245, // 123: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	92,  // 124: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	95,  // 125: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
+	20,  // 126: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
+	5,   // 127: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
+	224, // 128: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	225, // 129: berth.v1.KindBalance.busy_keys:type_name -> berth.v1.KindBalance.BusyKey
+	245, // 130: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	29,  // 131: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
+	92,  // 132: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	20,  // 133: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
+	245, // 134: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	245, // 135: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	245, // 136: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	29,  // 137: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
+	98,  // 138: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
+	20,  // 139: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
+	245, // 140: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	103, // 141: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
+	29,  // 142: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
+	20,  // 143: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
+	2,   // 144: berth.v1.ListSessionsRequest.level:type_name -> berth.v1.Level.Name
+	98,  // 145: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
+	20,  // 146: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
+	110, // 147: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
+	6,   // 148: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
+	7,   // 149: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
+	245, // 150: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	244, // 151: berth.v1.LockClaim.claimed:type_name -> google.protobuf.Timestamp
+	6,   // 152: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
+	245, // 153: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	245, // 154: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	29,  // 155: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
+	245, // 156: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	245, // 157: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	20,  // 158: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
+	245, // 159: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	103, // 160: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
+	29,  // 161: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
+	20,  // 162: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
+	29,  // 163: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
+	109, // 164: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
+	245, // 165: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	20,  // 166: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
+	2,   // 167: berth.v1.GetLockRequest.level:type_name -> berth.v1.Level.Name
+	109, // 168: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
+	20,  // 169: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
+	2,   // 170: berth.v1.ListLocksRequest.level:type_name -> berth.v1.Level.Name
+	109, // 171: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
+	20,  // 172: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
+	125, // 173: berth.v1.FromMember.join:type_name -> berth.v1.Join
+	126, // 174: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
+	127, // 175: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
+	129, // 176: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
+	130, // 177: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
+	132, // 178: berth.v1.FromMember.released:type_name -> berth.v1.Released
+	133, // 179: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
+	134, // 180: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
+	156, // 181: berth.v1.FromMember.cordon:type_name -> berth.v1.Cordon
+	135, // 182: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
+	136, // 183: berth.v1.FromMember.started:type_name -> berth.v1.Started
+	137, // 184: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	150, // 185: berth.v1.FromMember.alarm_reports:type_name -> berth.v1.AlarmReports
+	160, // 186: berth.v1.FromMember.job_reply:type_name -> berth.v1.JobReply
+	62,  // 187: berth.v1.Join.member:type_name -> berth.v1.Member
+	29,  // 188: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	226, // 189: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	227, // 190: berth.v1.Join.idle_timeout_ms:type_name -> berth.v1.Join.IdleTimeoutMsEntry
+	228, // 191: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	229, // 192: berth.v1.Resume.idle_timeout_ms:type_name -> berth.v1.Resume.IdleTimeoutMsEntry
+	128, // 193: berth.v1.Keepalive.requests:type_name -> berth.v1.KindRequests
+	230, // 194: berth.v1.Keepalive.stuck_jobs:type_name -> berth.v1.Keepalive.StuckJobsEntry
+	245, // 195: berth.v1.KindRequests.period:type_name -> google.protobuf.Duration
+	231, // 196: berth.v1.KindRequests.busiest:type_name -> berth.v1.KindRequests.Key
+	123, // 197: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	131, // 198: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	123, // 199: berth.v1.Failure.held:type_name -> berth.v1.Held
+	123, // 200: berth.v1.Released.held:type_name -> berth.v1.Held
+	131, // 201: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	123, // 202: berth.v1.Starting.held:type_name -> berth.v1.Held
+	123, // 203: berth.v1.Started.held:type_name -> berth.v1.Held
+	140, // 204: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	141, // 205: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	142, // 206: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	143, // 207: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	145, // 208: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	146, // 209: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	154, // 210: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	155, // 211: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	157, // 212: berth.v1.ToMember.cordoned:type_name -> berth.v1.Cordoned
+	138, // 213: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	144, // 214: berth.v1.ToMember.owned:type_name -> berth.v1.Owned
+	148, // 215: berth.v1.ToMember.alarm_orders:type_name -> berth.v1.AlarmOrders
+	152, // 216: berth.v1.ToMember.alarm_outcomes:type_name -> berth.v1.AlarmOutcomes
+	158, // 217: berth.v1.ToMember.job_call:type_name -> berth.v1.JobCall
+	245, // 218: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	179, // 219: berth.v1.Welcome.servers:type_name -> berth.v1.Servers
+	176, // 220: berth.v1.Welcome.revocations:type_name -> berth.v1.Revocations
+	232, // 221: berth.v1.Welcome.peer_keys:type_name -> berth.v1.Welcome.PeerKeysEntry
+	245, // 222: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	179, // 223: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	176, // 224: berth.v1.Alive.revocations:type_name -> berth.v1.Revocations
+	123, // 225: berth.v1.Activate.held:type_name -> berth.v1.Held
+	123, // 226: berth.v1.Owned.held:type_name -> berth.v1.Held
+	123, // 227: berth.v1.Stop.held:type_name -> berth.v1.Held
+	147, // 228: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	123, // 229: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	149, // 230: berth.v1.AlarmOrders.orders:type_name -> berth.v1.AlarmOrder
+	123, // 231: berth.v1.AlarmOrder.held:type_name -> berth.v1.Held
+	151, // 232: berth.v1.AlarmReports.reports:type_name -> berth.v1.AlarmReport
+	8,   // 233: berth.v1.AlarmReport.type:type_name -> berth.v1.AlarmReport.Type
+	123, // 234: berth.v1.AlarmReport.held:type_name -> berth.v1.Held
+	153, // 235: berth.v1.AlarmOutcomes.outcomes:type_name -> berth.v1.AlarmOutcome
+	245, // 236: berth.v1.JobCall.timeout:type_name -> google.protobuf.Duration
+	54,  // 237: berth.v1.JobCall.list:type_name -> berth.v1.ListJobsRequest
+	56,  // 238: berth.v1.JobCall.retry:type_name -> berth.v1.RetryJobsRequest
+	58,  // 239: berth.v1.JobCall.drop:type_name -> berth.v1.DropJobRequest
+	60,  // 240: berth.v1.JobCall.sweep:type_name -> berth.v1.SweepJobsRequest
+	159, // 241: berth.v1.JobCall.inspect:type_name -> berth.v1.JobList
+	16,  // 242: berth.v1.JobCall.repaired:type_name -> berth.v1.Identity
+	245, // 243: berth.v1.JobCall.age:type_name -> google.protobuf.Duration
+	53,  // 244: berth.v1.JobList.jobs:type_name -> berth.v1.Job
+	21,  // 245: berth.v1.JobReply.error:type_name -> berth.v1.Error
+	55,  // 246: berth.v1.JobReply.list:type_name -> berth.v1.ListJobsResponse
+	57,  // 247: berth.v1.JobReply.retry:type_name -> berth.v1.RetryJobsResponse
+	59,  // 248: berth.v1.JobReply.drop:type_name -> berth.v1.DropJobResponse
+	61,  // 249: berth.v1.JobReply.sweep:type_name -> berth.v1.SweepJobsResponse
+	159, // 250: berth.v1.JobReply.inspect:type_name -> berth.v1.JobList
+	171, // 251: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	20,  // 252: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	25,  // 253: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	166, // 254: berth.v1.StatusResponse.kept_waits:type_name -> berth.v1.KeptWait
+	168, // 255: berth.v1.StatusResponse.warnings:type_name -> berth.v1.Warning
+	244, // 256: berth.v1.StatusResponse.last_backup:type_name -> google.protobuf.Timestamp
+	170, // 257: berth.v1.StatusResponse.failures:type_name -> berth.v1.RequestFailures
+	167, // 258: berth.v1.StatusResponse.pending_upgrade:type_name -> berth.v1.PendingUpgrade
+	169, // 259: berth.v1.StatusResponse.busiest_callers:type_name -> berth.v1.CallerRate
+	165, // 260: berth.v1.StatusResponse.uneven_kind:type_name -> berth.v1.UnevenKind
+	164, // 261: berth.v1.StatusResponse.overdue_alarm:type_name -> berth.v1.OverdueAlarm
+	163, // 262: berth.v1.StatusResponse.stuck_jobs:type_name -> berth.v1.StuckJobs
+	245, // 263: berth.v1.OverdueAlarm.overdue:type_name -> google.protobuf.Duration
+	9,   // 264: berth.v1.Warning.code:type_name -> berth.v1.Warning.Code
+	1,   // 265: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	245, // 266: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 267: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	244, // 268: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	245, // 269: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	245, // 270: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	171, // 271: berth.v1.ServerStatusResponse.servers:type_name -> berth.v1.ServerInfo
+	233, // 272: berth.v1.ServerStatusResponse.settings:type_name -> berth.v1.ServerStatusResponse.SettingsEntry
+	179, // 273: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	176, // 274: berth.v1.DiscoverResponse.revocations:type_name -> berth.v1.Revocations
+	176, // 275: berth.v1.RevokeResponse.revocations:type_name -> berth.v1.Revocations
+	20,  // 276: berth.v1.RevokeResponse.read:type_name -> berth.v1.Read
+	20,  // 277: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	20,  // 278: berth.v1.FinalizeUpgradeResponse.read:type_name -> berth.v1.Read
+	2,   // 279: berth.v1.SaveRequest.level:type_name -> berth.v1.Level.Name
+	234, // 280: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	62,  // 281: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	83,  // 282: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	244, // 283: berth.v1.SnapshotInfo.time:type_name -> google.protobuf.Timestamp
+	235, // 284: berth.v1.SnapshotInfo.cluster_settings:type_name -> berth.v1.SnapshotInfo.ClusterSettingsEntry
+	190, // 285: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	190, // 286: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	190, // 287: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	236, // 288: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	236, // 289: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	237, // 290: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	238, // 291: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	193, // 292: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	10,  // 293: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	110, // 294: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	110, // 295: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	11,  // 296: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	17,  // 297: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	17,  // 298: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	193, // 299: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	237, // 300: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	238, // 301: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	239, // 302: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	240, // 303: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	241, // 304: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	242, // 305: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	198, // 306: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	12,  // 307: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	21,  // 308: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	2,   // 309: berth.v1.HistoryRequest.level:type_name -> berth.v1.Level.Name
+	201, // 310: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	20,  // 311: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	244, // 312: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	13,  // 313: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	15,  // 314: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	205, // 315: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	206, // 316: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	210, // 317: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	204, // 318: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	244, // 319: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	14,  // 320: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	17,  // 321: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	62,  // 322: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	109, // 323: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	98,  // 324: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	83,  // 325: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	76,  // 326: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	245, // 327: berth.v1.ListEventsRequest.since:type_name -> google.protobuf.Duration
+	15,  // 328: berth.v1.ListEventsRequest.types:type_name -> berth.v1.Event.Type
+	2,   // 329: berth.v1.ListEventsRequest.level:type_name -> berth.v1.Level.Name
+	210, // 330: berth.v1.ListEventsResponse.events:type_name -> berth.v1.Event
+	209, // 331: berth.v1.ListEventsResponse.gaps:type_name -> berth.v1.EventGap
+	20,  // 332: berth.v1.ListEventsResponse.read:type_name -> berth.v1.Read
+	244, // 333: berth.v1.EventGap.after_time:type_name -> google.protobuf.Timestamp
+	244, // 334: berth.v1.EventGap.last_time:type_name -> google.protobuf.Timestamp
+	244, // 335: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	15,  // 336: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	62,  // 337: berth.v1.Event.joined:type_name -> berth.v1.Member
+	6,   // 338: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	76,  // 339: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	244, // 340: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	83,  // 341: berth.v1.Event.old_settings:type_name -> berth.v1.Kind
+	83,  // 342: berth.v1.Event.new_settings:type_name -> berth.v1.Kind
+	213, // 343: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	212, // 344: berth.v1.CallBatch.groups:type_name -> berth.v1.CallGroup
+	213, // 345: berth.v1.CallGroup.common:type_name -> berth.v1.Call
+	22,  // 346: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	31,  // 347: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	111, // 348: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	115, // 349: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	36,  // 350: berth.v1.Call.remove:type_name -> berth.v1.RemoveRequest
+	217, // 351: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	20,  // 352: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	216, // 353: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	215, // 354: berth.v1.ResultBatch.granted:type_name -> berth.v1.GrantedResults
+	17,  // 355: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	21,  // 356: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	23,  // 357: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	32,  // 358: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	112, // 359: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	116, // 360: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	37,  // 361: berth.v1.CallResult.remove:type_name -> berth.v1.RemoveResponse
+	83,  // 362: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	83,  // 363: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	243, // 364: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	22,  // 365: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	26,  // 366: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	31,  // 367: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	33,  // 368: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	36,  // 369: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	38,  // 370: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	40,  // 371: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	42,  // 372: berth.v1.Placements.Count:input_type -> berth.v1.CountRequest
+	46,  // 373: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	49,  // 374: berth.v1.Placements.ListAlarms:input_type -> berth.v1.ListAlarmsRequest
+	51,  // 375: berth.v1.Placements.ClearAlarm:input_type -> berth.v1.ClearAlarmRequest
+	199, // 376: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	202, // 377: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	63,  // 378: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	65,  // 379: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	67,  // 380: berth.v1.Members.CordonMember:input_type -> berth.v1.CordonMemberRequest
+	69,  // 381: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	71,  // 382: berth.v1.Members.DeclareStopped:input_type -> berth.v1.DeclareStoppedRequest
+	124, // 383: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	73,  // 384: berth.v1.Members.ReportWaits:input_type -> berth.v1.ReportWaitsRequest
+	77,  // 385: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	79,  // 386: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	81,  // 387: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	54,  // 388: berth.v1.Jobs.ListJobs:input_type -> berth.v1.ListJobsRequest
+	56,  // 389: berth.v1.Jobs.RetryJobs:input_type -> berth.v1.RetryJobsRequest
+	58,  // 390: berth.v1.Jobs.DropJob:input_type -> berth.v1.DropJobRequest
+	60,  // 391: berth.v1.Jobs.SweepJobs:input_type -> berth.v1.SweepJobsRequest
+	84,  // 392: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	86,  // 393: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	89,  // 394: berth.v1.Kinds.GetKindTable:input_type -> berth.v1.GetKindTableRequest
+	90,  // 395: berth.v1.Kinds.ReportKindTable:input_type -> berth.v1.ReportKindTableRequest
+	91,  // 396: berth.v1.Kinds.AcceptKindTable:input_type -> berth.v1.AcceptKindTableRequest
+	93,  // 397: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	96,  // 398: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	99,  // 399: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	101, // 400: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	104, // 401: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	106, // 402: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	111, // 403: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	113, // 404: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	115, // 405: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	117, // 406: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	119, // 407: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	121, // 408: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	161, // 409: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	172, // 410: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	174, // 411: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	180, // 412: berth.v1.Cluster.WatchLeader:input_type -> berth.v1.WatchLeaderRequest
+	207, // 413: berth.v1.Cluster.ListEvents:input_type -> berth.v1.ListEventsRequest
+	182, // 414: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	184, // 415: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	186, // 416: berth.v1.Cluster.FinalizeUpgrade:input_type -> berth.v1.FinalizeUpgradeRequest
+	177, // 417: berth.v1.Cluster.Revoke:input_type -> berth.v1.RevokeRequest
+	188, // 418: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	211, // 419: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	23,  // 420: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	27,  // 421: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	32,  // 422: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	34,  // 423: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	37,  // 424: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	39,  // 425: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	41,  // 426: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	43,  // 427: berth.v1.Placements.Count:output_type -> berth.v1.CountResponse
+	47,  // 428: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	50,  // 429: berth.v1.Placements.ListAlarms:output_type -> berth.v1.ListAlarmsResponse
+	52,  // 430: berth.v1.Placements.ClearAlarm:output_type -> berth.v1.ClearAlarmResponse
+	200, // 431: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	203, // 432: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	64,  // 433: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	66,  // 434: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	68,  // 435: berth.v1.Members.CordonMember:output_type -> berth.v1.CordonMemberResponse
+	70,  // 436: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	72,  // 437: berth.v1.Members.DeclareStopped:output_type -> berth.v1.DeclareStoppedResponse
+	139, // 438: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	75,  // 439: berth.v1.Members.ReportWaits:output_type -> berth.v1.ReportWaitsResponse
+	78,  // 440: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	80,  // 441: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	82,  // 442: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	55,  // 443: berth.v1.Jobs.ListJobs:output_type -> berth.v1.ListJobsResponse
+	57,  // 444: berth.v1.Jobs.RetryJobs:output_type -> berth.v1.RetryJobsResponse
+	59,  // 445: berth.v1.Jobs.DropJob:output_type -> berth.v1.DropJobResponse
+	61,  // 446: berth.v1.Jobs.SweepJobs:output_type -> berth.v1.SweepJobsResponse
+	85,  // 447: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	87,  // 448: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	88,  // 449: berth.v1.Kinds.GetKindTable:output_type -> berth.v1.KindTable
+	88,  // 450: berth.v1.Kinds.ReportKindTable:output_type -> berth.v1.KindTable
+	88,  // 451: berth.v1.Kinds.AcceptKindTable:output_type -> berth.v1.KindTable
+	94,  // 452: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	97,  // 453: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	100, // 454: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	102, // 455: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	105, // 456: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	107, // 457: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	112, // 458: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	114, // 459: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	116, // 460: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	118, // 461: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	120, // 462: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	122, // 463: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	162, // 464: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	173, // 465: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	175, // 466: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	181, // 467: berth.v1.Cluster.WatchLeader:output_type -> berth.v1.WatchLeaderResponse
+	208, // 468: berth.v1.Cluster.ListEvents:output_type -> berth.v1.ListEventsResponse
+	183, // 469: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	185, // 470: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	187, // 471: berth.v1.Cluster.FinalizeUpgrade:output_type -> berth.v1.FinalizeUpgradeResponse
+	178, // 472: berth.v1.Cluster.Revoke:output_type -> berth.v1.RevokeResponse
+	189, // 473: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	214, // 474: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	420, // [420:475] is the sub-list for method output_type
+	365, // [365:420] is the sub-list for method input_type
+	365, // [365:365] is the sub-list for extension type_name
+	365, // [365:365] is the sub-list for extension extendee
+	0,   // [0:365] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -20721,8 +21030,8 @@ func file_lookupclient_apiv1_berth_proto_init() {
 	file_lookupclient_apiv1_berth_proto_msgTypes[27].OneofWrappers = []any{}
 	file_lookupclient_apiv1_berth_proto_msgTypes[28].OneofWrappers = []any{}
 	file_lookupclient_apiv1_berth_proto_msgTypes[70].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[76].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[104].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[80].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[108].OneofWrappers = []any{
 		(*FromMember_Join)(nil),
 		(*FromMember_Resume)(nil),
 		(*FromMember_Keepalive)(nil),
@@ -20738,10 +21047,10 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*FromMember_AlarmReports)(nil),
 		(*FromMember_JobReply)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[105].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[106].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[107].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[119].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[109].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[110].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[111].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[123].OneofWrappers = []any{
 		(*ToMember_Welcome)(nil),
 		(*ToMember_Alive)(nil),
 		(*ToMember_Gone)(nil),
@@ -20757,7 +21066,7 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_AlarmOutcomes)(nil),
 		(*ToMember_JobCall)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[138].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[142].OneofWrappers = []any{
 		(*JobCall_List)(nil),
 		(*JobCall_Retry)(nil),
 		(*JobCall_Drop)(nil),
@@ -20765,7 +21074,7 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*JobCall_Inspect)(nil),
 		(*JobCall_Repaired)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[140].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[144].OneofWrappers = []any{
 		(*JobReply_Error)(nil),
 		(*JobReply_List)(nil),
 		(*JobReply_Retry)(nil),
@@ -20773,18 +21082,18 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*JobReply_Sweep)(nil),
 		(*JobReply_Inspect)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[142].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[153].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[154].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[182].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[204].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[146].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[157].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[158].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[186].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[208].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      16,
-			NumMessages:   224,
+			NumMessages:   228,
 			NumExtensions: 0,
 			NumServices:   11,
 		},

@@ -1655,8 +1655,11 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Kinds_ListKinds_FullMethodName = "/berth.v1.Kinds/ListKinds"
-	Kinds_SetKind_FullMethodName   = "/berth.v1.Kinds/SetKind"
+	Kinds_ListKinds_FullMethodName       = "/berth.v1.Kinds/ListKinds"
+	Kinds_SetKind_FullMethodName         = "/berth.v1.Kinds/SetKind"
+	Kinds_GetKindTable_FullMethodName    = "/berth.v1.Kinds/GetKindTable"
+	Kinds_ReportKindTable_FullMethodName = "/berth.v1.Kinds/ReportKindTable"
+	Kinds_AcceptKindTable_FullMethodName = "/berth.v1.Kinds/AcceptKindTable"
 )
 
 // KindsClient is the client API for Kinds service.
@@ -1674,6 +1677,19 @@ type KindsClient interface {
 	// Errors: INVALID_ARGUMENT if some server does not support the strategy, LIMIT_REACHED,
 	// OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
 	SetKind(ctx context.Context, in *SetKindRequest, opts ...grpc.CallOption) (*SetKindResponse, error)
+	// GetKindTable returns what the cluster knows of the database table in which an application stores
+	// a kind. A member must not serve the kind from a table with another ID.
+	GetKindTable(ctx context.Context, in *GetKindTableRequest, opts ...grpc.CallOption) (*KindTable, error)
+	// ReportKindTable records what a member has found in a kind's table, and returns the record after
+	// that. It is safe to repeat, and needs feature level 9.
+	//
+	// Errors: UNSUPPORTED_VERSION, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
+	ReportKindTable(ctx context.Context, in *ReportKindTableRequest, opts ...grpc.CallOption) (*KindTable, error)
+	// AcceptKindTable replaces the ID of a kind's table, and lets the next member take that table over
+	// from another cluster. It needs feature level 9.
+	//
+	// Errors: those of ReportKindTable.
+	AcceptKindTable(ctx context.Context, in *AcceptKindTableRequest, opts ...grpc.CallOption) (*KindTable, error)
 }
 
 type kindsClient struct {
@@ -1704,6 +1720,36 @@ func (c *kindsClient) SetKind(ctx context.Context, in *SetKindRequest, opts ...g
 	return out, nil
 }
 
+func (c *kindsClient) GetKindTable(ctx context.Context, in *GetKindTableRequest, opts ...grpc.CallOption) (*KindTable, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KindTable)
+	err := c.cc.Invoke(ctx, Kinds_GetKindTable_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kindsClient) ReportKindTable(ctx context.Context, in *ReportKindTableRequest, opts ...grpc.CallOption) (*KindTable, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KindTable)
+	err := c.cc.Invoke(ctx, Kinds_ReportKindTable_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kindsClient) AcceptKindTable(ctx context.Context, in *AcceptKindTableRequest, opts ...grpc.CallOption) (*KindTable, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KindTable)
+	err := c.cc.Invoke(ctx, Kinds_AcceptKindTable_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // KindsServer is the server API for Kinds service.
 // All implementations must embed UnimplementedKindsServer
 // for forward compatibility.
@@ -1719,6 +1765,19 @@ type KindsServer interface {
 	// Errors: INVALID_ARGUMENT if some server does not support the strategy, LIMIT_REACHED,
 	// OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
 	SetKind(context.Context, *SetKindRequest) (*SetKindResponse, error)
+	// GetKindTable returns what the cluster knows of the database table in which an application stores
+	// a kind. A member must not serve the kind from a table with another ID.
+	GetKindTable(context.Context, *GetKindTableRequest) (*KindTable, error)
+	// ReportKindTable records what a member has found in a kind's table, and returns the record after
+	// that. It is safe to repeat, and needs feature level 9.
+	//
+	// Errors: UNSUPPORTED_VERSION, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
+	ReportKindTable(context.Context, *ReportKindTableRequest) (*KindTable, error)
+	// AcceptKindTable replaces the ID of a kind's table, and lets the next member take that table over
+	// from another cluster. It needs feature level 9.
+	//
+	// Errors: those of ReportKindTable.
+	AcceptKindTable(context.Context, *AcceptKindTableRequest) (*KindTable, error)
 	mustEmbedUnimplementedKindsServer()
 }
 
@@ -1734,6 +1793,15 @@ func (UnimplementedKindsServer) ListKinds(context.Context, *ListKindsRequest) (*
 }
 func (UnimplementedKindsServer) SetKind(context.Context, *SetKindRequest) (*SetKindResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetKind not implemented")
+}
+func (UnimplementedKindsServer) GetKindTable(context.Context, *GetKindTableRequest) (*KindTable, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetKindTable not implemented")
+}
+func (UnimplementedKindsServer) ReportKindTable(context.Context, *ReportKindTableRequest) (*KindTable, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportKindTable not implemented")
+}
+func (UnimplementedKindsServer) AcceptKindTable(context.Context, *AcceptKindTableRequest) (*KindTable, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptKindTable not implemented")
 }
 func (UnimplementedKindsServer) mustEmbedUnimplementedKindsServer() {}
 func (UnimplementedKindsServer) testEmbeddedByValue()               {}
@@ -1792,6 +1860,60 @@ func _Kinds_SetKind_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Kinds_GetKindTable_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetKindTableRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KindsServer).GetKindTable(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kinds_GetKindTable_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KindsServer).GetKindTable(ctx, req.(*GetKindTableRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kinds_ReportKindTable_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportKindTableRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KindsServer).ReportKindTable(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kinds_ReportKindTable_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KindsServer).ReportKindTable(ctx, req.(*ReportKindTableRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kinds_AcceptKindTable_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptKindTableRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KindsServer).AcceptKindTable(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kinds_AcceptKindTable_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KindsServer).AcceptKindTable(ctx, req.(*AcceptKindTableRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Kinds_ServiceDesc is the grpc.ServiceDesc for Kinds service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1806,6 +1928,18 @@ var Kinds_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetKind",
 			Handler:    _Kinds_SetKind_Handler,
+		},
+		{
+			MethodName: "GetKindTable",
+			Handler:    _Kinds_GetKindTable_Handler,
+		},
+		{
+			MethodName: "ReportKindTable",
+			Handler:    _Kinds_ReportKindTable_Handler,
+		},
+		{
+			MethodName: "AcceptKindTable",
+			Handler:    _Kinds_AcceptKindTable_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -72,7 +72,7 @@ func (c *Cluster) Add(name string) *Server {
 func (s *Server) Config() raftnode.Config {
 	config := raftnode.Config{
 		Name: s.Name, DataDir: s.Dir, RaftAddress: s.Host + ":7421", GRPCAddress: s.Host + ":7420", HTTPAddress: s.Host + ":7422",
-		Expect: len(s.cluster.Servers), Insecure: true,
+		Expect: len(s.cluster.Servers), Insecure: true, Development: true,
 		Seams: raftnode.Seams{Network: s.cluster.Network.Host(s.Host), Now: Now, KeepProcess: true},
 	}
 	for _, o := range s.cluster.Servers {

@@ -32,7 +32,7 @@ func main() {
 func serve(dir string) error {
 	const anyPort = "127.0.0.1:0"
 	node, err := raftnode.Open(raftnode.Config{
-		Name: "s1", DataDir: dir, RaftAddress: anyPort, GRPCAddress: anyPort, HTTPAddress: anyPort,
+		Name: "s1", DataDir: dir, RaftAddress: anyPort, GRPCAddress: anyPort, HTTPAddress: anyPort, Development: true,
 	})
 	if err != nil {
 		return err

@@ -68,7 +68,7 @@ applies again after all its members were down at the same time.`
 	flags.addTo(set)
 	state.AddTo(list)
 	a.AddClientFlags(list, set)
-	return cli.NewGroup("kind", "Manage kinds and their placement settings", list, set, cmd.applyCommand())
+	return cli.NewGroup("kind", "Manage kinds and their placement settings", list, set, cmd.applyCommand(), cmd.acceptTableCommand())
 }
 
 func (cmd *kindCmd) listKinds(ctx context.Context, conn grpc.ClientConnInterface) error {

@@ -18,7 +18,8 @@ import (
 type fact struct{ what, name string }
 
 // facts returns a description of each alarm, block, kept identity, member, move in progress,
-// revocation, server and setting of the cluster. The descriptions appear in the JSON output.
+// revocation, server, table of a kind and setting of the cluster. The descriptions appear in the JSON
+// output.
 func facts(v *snapshot.View) map[fact]string {
 	all := map[fact]string{}
 	all[fact{"cluster", "feature-level"}] = fmt.Sprint(v.Cluster.FeatureLevel)
@@ -57,6 +58,11 @@ func facts(v *snapshot.View) map[fact]string {
 		all[fact{"server", s.Name}] = "version " + s.Version + " at " + s.RaftAddress
 		if s.Removed {
 			all[fact{"server", s.Name}] = "removed"
+		}
+	}
+	for kind, t := range v.KindTables() {
+		if t.ID != "" {
+			all[fact{"table", kind}] = "ID " + t.ID
 		}
 	}
 	return all

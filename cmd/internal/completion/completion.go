@@ -79,7 +79,9 @@ func argumentTable(from *cluster) table {
 		"job list":  firstOnly(from.kinds),
 		"job sweep": firstOnly(from.kinds),
 		"kind set":  firstOnly(from.kinds),
-		"list":      firstOnly(from.kinds),
+
+		"kind accept-table": firstOnly(from.kinds),
+		"list":              firstOnly(from.kinds),
 
 		"member block":    firstOnly(from.members),
 		"member cordon":   firstOnly(from.members),

@@ -178,9 +178,9 @@ func (c *Config) assignCommands(s *State) error {
 	for _, x := range s.Servers {
 		raft = append(raft, x.Raft)
 	}
-	var sharedFlags []string // for both servers and members
+	sharedFlags := []string{"--development"} // for both servers and members
 	if c.OTLP != "" {
-		sharedFlags = []string{"--otlp-endpoint", c.OTLP}
+		sharedFlags = append(sharedFlags, "--otlp-endpoint", c.OTLP)
 	}
 	for i := range s.Servers {
 		x := &s.Servers[i]

@@ -135,6 +135,8 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	addUntilEOFFlag(f, &s.eof)
 	f.Uint64Var(&s.config.Seams.SnapshotEntries, "snapshot-entries", 0, "number of log entries between snapshots (for tests)")
 	_ = f.MarkHidden("snapshot-entries")
+	f.BoolVar(&s.config.Development, "development", false, "let members start on any database table; for berth dev and berth fault app")
+	_ = f.MarkHidden("development")
 	cli.GroupFlags(c,
 		cli.FlagGroup{Title: "Basics", Flags: "name data-dir config check"},
 		cli.FlagGroup{Title: "Addresses", Flags: "raft-addr grpc-addr http-addr advertise allowed-hosts"},

@@ -91,7 +91,8 @@ func (c *cluster) startServer(ctx context.Context, config *Config, dir rundir.Di
 	port := c.ports.First
 	c.address, c.dataDir = loopback(port), filepath.Join(folder, "data")
 	server := child.Server{Name: serverName, DataDir: c.dataDir, GRPC: c.address, Raft: loopback(port + 1), HTTP: loopback(port + 2)}
-	args := server.Args("--advertise", deadHost, "--timing", "local", "--member-ttl", config.Lease.String(), "--read-lease", "1s")
+	args := server.Args("--development", "--advertise", deadHost, "--timing", "local",
+		"--member-ttl", config.Lease.String(), "--read-lease", "1s")
 	c.server = process{name: serverName, log: filepath.Join(folder, "stdout.log"), all: c.processes}
 	c.server.args = append([]string{config.Binary}, args...)
 	if err := c.server.start(); err != nil {

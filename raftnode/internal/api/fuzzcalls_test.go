@@ -79,6 +79,7 @@ func FuzzRequests(f *testing.F) {
 			&apiv1.SetKindRequest{Name: "file", Strategy: "least-loaded", Attempts: 17, Retry: &apiv1.Retry{RequestId: id}},
 			&apiv1.SetKindRequest{Name: "file", Strategy: "none"},
 			&apiv1.DropJobRequest{Kind: "file", Key: "a", Token: "1-A"},
+			&apiv1.ReportKindTableRequest{Kind: "file", Id: "1", Stamp: 1 << 63, LostWrites: true}, &apiv1.AcceptKindTableRequest{Kind: "file", Id: "\n"},
 			&apiv1.PlaceRequest{Kind: "file", Key: "a", Near: &apiv1.Near{Member: "m1", Label: "zone", Value: "a"}},
 			&apiv1.SetKindRequest{Name: "file", Settle: "on-place", Require: map[string]string{"zone": "a"}, MemberCapacity: proto.Uint32(1), ConfirmWithin: &durationpb.Duration{Nanos: -1}},
 			&apiv1.MoveRequest{Kind: "file", Key: "a", To: "m1", Epoch: 1 << 63, Wait: &durationpb.Duration{}},

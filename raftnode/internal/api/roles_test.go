@@ -32,10 +32,10 @@ import (
 
 // wantRoles restates the documented role of each RPC, independently of the server's table.
 var wantRoles = map[role.Role]string{
-	role.Reader:   "Lookup BatchLookup List Count ListKept ListAlarms History Watch ListMembers ListBlocks ListKinds ListSessions GetLock ListLocks Status ServerStatus Discover WatchLeader ListEvents Exchange GetRebalancer",
+	role.Reader:   "Lookup BatchLookup List Count ListKept ListAlarms History Watch ListMembers ListBlocks ListKinds ListSessions GetLock ListLocks Status ServerStatus Discover WatchLeader ListEvents Exchange GetRebalancer GetKindTable",
 	role.Client:   "Place BatchPlace Remove OpenSession KeepSession CloseSession AcquireLock RenewLock ReleaseLock",
-	role.Member:   "DeclareStopped ReportWaits Session",
-	role.Operator: "Move DrainMember CordonMember ExpireMember Block Unblock SetKind BreakLock SetRebalancer ClearAlarm",
+	role.Member:   "DeclareStopped ReportWaits Session ReportKindTable",
+	role.Operator: "Move DrainMember CordonMember ExpireMember Block Unblock SetKind BreakLock SetRebalancer ClearAlarm AcceptKindTable",
 	role.Admin:    "RemoveServer TransferLeadership FinalizeUpgrade Revoke Save ListJobs RetryJobs DropJob SweepJobs",
 }
 

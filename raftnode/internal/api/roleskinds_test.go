@@ -59,7 +59,9 @@ func TestRolesKindsRefused(t *testing.T) {
 					"Placements/ListAlarms": &apiv1.ListAlarmsRequest{Kind: kind}, "Placements/ClearAlarm": &apiv1.ClearAlarmRequest{Kind: kind, Key: "1"},
 					"Jobs/ListJobs": &apiv1.ListJobsRequest{Kind: kind}, "Jobs/RetryJobs": &apiv1.RetryJobsRequest{Kind: kind, Key: "1"},
 					"Jobs/DropJob": &apiv1.DropJobRequest{Kind: kind, Key: "1", Token: "t"}, "Jobs/SweepJobs": &apiv1.SweepJobsRequest{Kind: kind},
-					"Blocks/Block": &apiv1.BlockRequest{Kind: kind, Key: "3"}, "Blocks/Unblock": &apiv1.UnblockRequest{Kind: kind, Key: "3"},
+					"Kinds/GetKindTable": &apiv1.GetKindTableRequest{Kind: kind}, "Kinds/ReportKindTable": &apiv1.ReportKindTableRequest{Kind: kind},
+					"Kinds/AcceptKindTable": &apiv1.AcceptKindTableRequest{Kind: kind, Id: "1"},
+					"Blocks/Block":          &apiv1.BlockRequest{Kind: kind, Key: "3"}, "Blocks/Unblock": &apiv1.UnblockRequest{Kind: kind, Key: "3"},
 				} {
 					check(method+" "+kind, caller.Call(t.Context(), "/berth.v1."+method, req), refused)
 				}

@@ -663,7 +663,9 @@ type Kind struct {
 	// The leader rebalances the kind. Feature level 3.
 	Rebalance bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
 	// "requests" if the rebalancer evens out requests instead of identities. Feature level 6.
-	RebalanceBy   string `protobuf:"bytes,61,opt,name=rebalance_by,json=rebalanceBy,proto3" json:"rebalance_by,omitempty"`
+	RebalanceBy string `protobuf:"bytes,61,opt,name=rebalance_by,json=rebalanceBy,proto3" json:"rebalance_by,omitempty"`
+	// Unset if nothing was reported. Feature level 9.
+	Table         *KindTable `protobuf:"bytes,70,opt,name=table,proto3" json:"table,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -782,6 +784,85 @@ func (x *Kind) GetRebalanceBy() string {
 	return ""
 }
 
+func (x *Kind) GetTable() *KindTable {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+// KindTable is what the cluster knows of the database table in which an application stores a kind.
+type KindTable struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// An operator has set the ID, and no member has reported it since.
+	Accepted bool `protobuf:"varint,2,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// The highest number that a member has stored in the table.
+	Stamp uint64 `protobuf:"varint,3,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// When a member last reported lost writes, in Unix milliseconds.
+	LostWritesMs  uint64 `protobuf:"varint,4,opt,name=lost_writes_ms,json=lostWritesMs,proto3" json:"lost_writes_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindTable) Reset() {
+	*x = KindTable{}
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindTable) ProtoMessage() {}
+
+func (x *KindTable) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindTable.ProtoReflect.Descriptor instead.
+func (*KindTable) Descriptor() ([]byte, []int) {
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *KindTable) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *KindTable) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *KindTable) GetStamp() uint64 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *KindTable) GetLostWritesMs() uint64 {
+	if x != nil {
+		return x.LostWritesMs
+	}
+	return 0
+}
+
 type Server struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -802,7 +883,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +895,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +908,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Server) GetName() string {
@@ -911,7 +992,7 @@ type Revocations struct {
 
 func (x *Revocations) Reset() {
 	*x = Revocations{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1004,7 @@ func (x *Revocations) String() string {
 func (*Revocations) ProtoMessage() {}
 
 func (x *Revocations) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1017,7 @@ func (x *Revocations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocations.ProtoReflect.Descriptor instead.
 func (*Revocations) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Revocations) GetCertificates() []string {
@@ -956,7 +1037,7 @@ type Slots struct {
 
 func (x *Slots) Reset() {
 	*x = Slots{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1049,7 @@ func (x *Slots) String() string {
 func (*Slots) ProtoMessage() {}
 
 func (x *Slots) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1062,7 @@ func (x *Slots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slots.ProtoReflect.Descriptor instead.
 func (*Slots) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Slots) GetSlots() []*Slot {
@@ -1000,7 +1081,7 @@ type Kinds struct {
 
 func (x *Kinds) Reset() {
 	*x = Kinds{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1012,7 +1093,7 @@ func (x *Kinds) String() string {
 func (*Kinds) ProtoMessage() {}
 
 func (x *Kinds) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1025,7 +1106,7 @@ func (x *Kinds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kinds.ProtoReflect.Descriptor instead.
 func (*Kinds) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Kinds) GetKinds() []*Kind {
@@ -1044,7 +1125,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1137,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1150,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Servers) GetServers() []*Server {
@@ -1088,7 +1169,7 @@ type Results struct {
 
 func (x *Results) Reset() {
 	*x = Results{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1181,7 @@ func (x *Results) String() string {
 func (*Results) ProtoMessage() {}
 
 func (x *Results) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1194,7 @@ func (x *Results) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Results.ProtoReflect.Descriptor instead.
 func (*Results) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Results) GetResults() []*Result {
@@ -1132,7 +1213,7 @@ type Blocks struct {
 
 func (x *Blocks) Reset() {
 	*x = Blocks{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1225,7 @@ func (x *Blocks) String() string {
 func (*Blocks) ProtoMessage() {}
 
 func (x *Blocks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1238,7 @@ func (x *Blocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocks.ProtoReflect.Descriptor instead.
 func (*Blocks) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Blocks) GetBlocks() []*Block {
@@ -1176,7 +1257,7 @@ type Moves struct {
 
 func (x *Moves) Reset() {
 	*x = Moves{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1188,7 +1269,7 @@ func (x *Moves) String() string {
 func (*Moves) ProtoMessage() {}
 
 func (x *Moves) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1201,7 +1282,7 @@ func (x *Moves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Moves.ProtoReflect.Descriptor instead.
 func (*Moves) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Moves) GetMoves() []*Move {
@@ -1220,7 +1301,7 @@ type Crashes struct {
 
 func (x *Crashes) Reset() {
 	*x = Crashes{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1313,7 @@ func (x *Crashes) String() string {
 func (*Crashes) ProtoMessage() {}
 
 func (x *Crashes) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1326,7 @@ func (x *Crashes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Crashes.ProtoReflect.Descriptor instead.
 func (*Crashes) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{16}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Crashes) GetCrashes() []*Crash {
@@ -1272,7 +1353,7 @@ type Crash struct {
 
 func (x *Crash) Reset() {
 	*x = Crash{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1365,7 @@ func (x *Crash) String() string {
 func (*Crash) ProtoMessage() {}
 
 func (x *Crash) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1378,7 @@ func (x *Crash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Crash.ProtoReflect.Descriptor instead.
 func (*Crash) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{17}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Crash) GetKind() string {
@@ -1356,7 +1437,7 @@ type Block struct {
 
 func (x *Block) Reset() {
 	*x = Block{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1449,7 @@ func (x *Block) String() string {
 func (*Block) ProtoMessage() {}
 
 func (x *Block) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1462,7 @@ func (x *Block) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Block.ProtoReflect.Descriptor instead.
 func (*Block) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{18}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Block) GetMember() string {
@@ -1453,7 +1534,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1465,7 +1546,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1478,7 +1559,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Move) GetKind() string {
@@ -1512,7 +1593,7 @@ type KeptIdentities struct {
 
 func (x *KeptIdentities) Reset() {
 	*x = KeptIdentities{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1605,7 @@ func (x *KeptIdentities) String() string {
 func (*KeptIdentities) ProtoMessage() {}
 
 func (x *KeptIdentities) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1618,7 @@ func (x *KeptIdentities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptIdentities.ProtoReflect.Descriptor instead.
 func (*KeptIdentities) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *KeptIdentities) GetKept() []*Kept {
@@ -1565,7 +1646,7 @@ type Kept struct {
 
 func (x *Kept) Reset() {
 	*x = Kept{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +1658,7 @@ func (x *Kept) String() string {
 func (*Kept) ProtoMessage() {}
 
 func (x *Kept) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +1671,7 @@ func (x *Kept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kept.ProtoReflect.Descriptor instead.
 func (*Kept) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Kept) GetKind() string {
@@ -1652,7 +1733,7 @@ type Alarms struct {
 
 func (x *Alarms) Reset() {
 	*x = Alarms{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1745,7 @@ func (x *Alarms) String() string {
 func (*Alarms) ProtoMessage() {}
 
 func (x *Alarms) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1758,7 @@ func (x *Alarms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarms.ProtoReflect.Descriptor instead.
 func (*Alarms) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Alarms) GetAlarms() []*Alarm {
@@ -1702,7 +1783,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1714,7 +1795,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1727,7 +1808,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Alarm) GetKind() string {
@@ -1787,7 +1868,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1880,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1893,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Result) GetRequestId() []byte {
@@ -1937,7 +2018,7 @@ type Sessions struct {
 
 func (x *Sessions) Reset() {
 	*x = Sessions{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +2030,7 @@ func (x *Sessions) String() string {
 func (*Sessions) ProtoMessage() {}
 
 func (x *Sessions) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +2043,7 @@ func (x *Sessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sessions.ProtoReflect.Descriptor instead.
 func (*Sessions) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{25}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Sessions) GetSessions() []*Session {
@@ -1981,7 +2062,7 @@ type Locks struct {
 
 func (x *Locks) Reset() {
 	*x = Locks{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2074,7 @@ func (x *Locks) String() string {
 func (*Locks) ProtoMessage() {}
 
 func (x *Locks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2087,7 @@ func (x *Locks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Locks.ProtoReflect.Descriptor instead.
 func (*Locks) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{26}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Locks) GetLocks() []*Lock {
@@ -2031,7 +2112,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2124,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2137,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{27}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Session) GetId() uint64 {
@@ -2110,7 +2191,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2203,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2216,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{28}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Lock) GetName() string {
@@ -2183,7 +2264,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +2276,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +2289,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{29}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Claim) GetToken() uint64 {
@@ -2265,7 +2346,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2358,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2371,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{30}
+	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Timeline) GetIndexes() []uint64 {
@@ -2371,7 +2452,7 @@ const file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x06health\x18\x02 \x01(\rR\x06health\"1\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\x87\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xbb\x03\n" +
 	"\x04Kind\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -2386,7 +2467,13 @@ const file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc = "" +
 	"minMembers\x12%\n" +
 	"\x0eawaits_members\x183 \x01(\bR\rawaitsMembers\x12\x1c\n" +
 	"\trebalance\x18< \x01(\bR\trebalance\x12!\n" +
-	"\frebalance_by\x18= \x01(\tR\vrebalanceBy\"\xd5\x02\n" +
+	"\frebalance_by\x18= \x01(\tR\vrebalanceBy\x122\n" +
+	"\x05table\x18F \x01(\v2\x1c.berth.snapshot.v1.KindTableR\x05table\"s\n" +
+	"\tKindTable\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x14\n" +
+	"\x05stamp\x18\x03 \x01(\x04R\x05stamp\x12$\n" +
+	"\x0elost_writes_ms\x18\x04 \x01(\x04R\flostWritesMs\"\xd5\x02\n" +
 	"\x06Server\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12!\n" +
@@ -2512,7 +2599,7 @@ func file_snapshot_internal_snapshotpb_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_internal_snapshotpb_snapshot_proto_rawDescData
 }
 
-var file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_snapshot_internal_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_snapshot_internal_snapshotpb_snapshot_proto_goTypes = []any{
 	(*Header)(nil),         // 0: berth.snapshot.v1.Header
 	(*Cluster)(nil),        // 1: berth.snapshot.v1.Cluster
@@ -2522,29 +2609,30 @@ var file_snapshot_internal_snapshotpb_snapshot_proto_goTypes = []any{
 	(*KindHealth)(nil),     // 5: berth.snapshot.v1.KindHealth
 	(*Label)(nil),          // 6: berth.snapshot.v1.Label
 	(*Kind)(nil),           // 7: berth.snapshot.v1.Kind
-	(*Server)(nil),         // 8: berth.snapshot.v1.Server
-	(*Revocations)(nil),    // 9: berth.snapshot.v1.Revocations
-	(*Slots)(nil),          // 10: berth.snapshot.v1.Slots
-	(*Kinds)(nil),          // 11: berth.snapshot.v1.Kinds
-	(*Servers)(nil),        // 12: berth.snapshot.v1.Servers
-	(*Results)(nil),        // 13: berth.snapshot.v1.Results
-	(*Blocks)(nil),         // 14: berth.snapshot.v1.Blocks
-	(*Moves)(nil),          // 15: berth.snapshot.v1.Moves
-	(*Crashes)(nil),        // 16: berth.snapshot.v1.Crashes
-	(*Crash)(nil),          // 17: berth.snapshot.v1.Crash
-	(*Block)(nil),          // 18: berth.snapshot.v1.Block
-	(*Move)(nil),           // 19: berth.snapshot.v1.Move
-	(*KeptIdentities)(nil), // 20: berth.snapshot.v1.KeptIdentities
-	(*Kept)(nil),           // 21: berth.snapshot.v1.Kept
-	(*Alarms)(nil),         // 22: berth.snapshot.v1.Alarms
-	(*Alarm)(nil),          // 23: berth.snapshot.v1.Alarm
-	(*Result)(nil),         // 24: berth.snapshot.v1.Result
-	(*Sessions)(nil),       // 25: berth.snapshot.v1.Sessions
-	(*Locks)(nil),          // 26: berth.snapshot.v1.Locks
-	(*Session)(nil),        // 27: berth.snapshot.v1.Session
-	(*Lock)(nil),           // 28: berth.snapshot.v1.Lock
-	(*Claim)(nil),          // 29: berth.snapshot.v1.Claim
-	(*Timeline)(nil),       // 30: berth.snapshot.v1.Timeline
+	(*KindTable)(nil),      // 8: berth.snapshot.v1.KindTable
+	(*Server)(nil),         // 9: berth.snapshot.v1.Server
+	(*Revocations)(nil),    // 10: berth.snapshot.v1.Revocations
+	(*Slots)(nil),          // 11: berth.snapshot.v1.Slots
+	(*Kinds)(nil),          // 12: berth.snapshot.v1.Kinds
+	(*Servers)(nil),        // 13: berth.snapshot.v1.Servers
+	(*Results)(nil),        // 14: berth.snapshot.v1.Results
+	(*Blocks)(nil),         // 15: berth.snapshot.v1.Blocks
+	(*Moves)(nil),          // 16: berth.snapshot.v1.Moves
+	(*Crashes)(nil),        // 17: berth.snapshot.v1.Crashes
+	(*Crash)(nil),          // 18: berth.snapshot.v1.Crash
+	(*Block)(nil),          // 19: berth.snapshot.v1.Block
+	(*Move)(nil),           // 20: berth.snapshot.v1.Move
+	(*KeptIdentities)(nil), // 21: berth.snapshot.v1.KeptIdentities
+	(*Kept)(nil),           // 22: berth.snapshot.v1.Kept
+	(*Alarms)(nil),         // 23: berth.snapshot.v1.Alarms
+	(*Alarm)(nil),          // 24: berth.snapshot.v1.Alarm
+	(*Result)(nil),         // 25: berth.snapshot.v1.Result
+	(*Sessions)(nil),       // 26: berth.snapshot.v1.Sessions
+	(*Locks)(nil),          // 27: berth.snapshot.v1.Locks
+	(*Session)(nil),        // 28: berth.snapshot.v1.Session
+	(*Lock)(nil),           // 29: berth.snapshot.v1.Lock
+	(*Claim)(nil),          // 30: berth.snapshot.v1.Claim
+	(*Timeline)(nil),       // 31: berth.snapshot.v1.Timeline
 }
 var file_snapshot_internal_snapshotpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: berth.snapshot.v1.Header.cluster:type_name -> berth.snapshot.v1.Cluster
@@ -2553,23 +2641,24 @@ var file_snapshot_internal_snapshotpb_snapshot_proto_depIdxs = []int32{
 	6,  // 3: berth.snapshot.v1.Member.labels:type_name -> berth.snapshot.v1.Label
 	5,  // 4: berth.snapshot.v1.Member.unhealthy:type_name -> berth.snapshot.v1.KindHealth
 	6,  // 5: berth.snapshot.v1.Kind.require:type_name -> berth.snapshot.v1.Label
-	3,  // 6: berth.snapshot.v1.Slots.slots:type_name -> berth.snapshot.v1.Slot
-	7,  // 7: berth.snapshot.v1.Kinds.kinds:type_name -> berth.snapshot.v1.Kind
-	8,  // 8: berth.snapshot.v1.Servers.servers:type_name -> berth.snapshot.v1.Server
-	24, // 9: berth.snapshot.v1.Results.results:type_name -> berth.snapshot.v1.Result
-	18, // 10: berth.snapshot.v1.Blocks.blocks:type_name -> berth.snapshot.v1.Block
-	19, // 11: berth.snapshot.v1.Moves.moves:type_name -> berth.snapshot.v1.Move
-	17, // 12: berth.snapshot.v1.Crashes.crashes:type_name -> berth.snapshot.v1.Crash
-	21, // 13: berth.snapshot.v1.KeptIdentities.kept:type_name -> berth.snapshot.v1.Kept
-	23, // 14: berth.snapshot.v1.Alarms.alarms:type_name -> berth.snapshot.v1.Alarm
-	27, // 15: berth.snapshot.v1.Sessions.sessions:type_name -> berth.snapshot.v1.Session
-	28, // 16: berth.snapshot.v1.Locks.locks:type_name -> berth.snapshot.v1.Lock
-	29, // 17: berth.snapshot.v1.Lock.claims:type_name -> berth.snapshot.v1.Claim
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	8,  // 6: berth.snapshot.v1.Kind.table:type_name -> berth.snapshot.v1.KindTable
+	3,  // 7: berth.snapshot.v1.Slots.slots:type_name -> berth.snapshot.v1.Slot
+	7,  // 8: berth.snapshot.v1.Kinds.kinds:type_name -> berth.snapshot.v1.Kind
+	9,  // 9: berth.snapshot.v1.Servers.servers:type_name -> berth.snapshot.v1.Server
+	25, // 10: berth.snapshot.v1.Results.results:type_name -> berth.snapshot.v1.Result
+	19, // 11: berth.snapshot.v1.Blocks.blocks:type_name -> berth.snapshot.v1.Block
+	20, // 12: berth.snapshot.v1.Moves.moves:type_name -> berth.snapshot.v1.Move
+	18, // 13: berth.snapshot.v1.Crashes.crashes:type_name -> berth.snapshot.v1.Crash
+	22, // 14: berth.snapshot.v1.KeptIdentities.kept:type_name -> berth.snapshot.v1.Kept
+	24, // 15: berth.snapshot.v1.Alarms.alarms:type_name -> berth.snapshot.v1.Alarm
+	28, // 16: berth.snapshot.v1.Sessions.sessions:type_name -> berth.snapshot.v1.Session
+	29, // 17: berth.snapshot.v1.Locks.locks:type_name -> berth.snapshot.v1.Lock
+	30, // 18: berth.snapshot.v1.Lock.claims:type_name -> berth.snapshot.v1.Claim
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_internal_snapshotpb_snapshot_proto_init() }
@@ -2583,7 +2672,7 @@ func file_snapshot_internal_snapshotpb_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc), len(file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

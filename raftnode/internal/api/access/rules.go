@@ -85,6 +85,10 @@ var needs = map[string]role.Role{
 	apiv1.Placements_ListAlarms_FullMethodName: role.Reader,
 	apiv1.Placements_ClearAlarm_FullMethodName: role.Operator,
 
+	apiv1.Kinds_GetKindTable_FullMethodName:    role.Reader,
+	apiv1.Kinds_ReportKindTable_FullMethodName: role.Member,
+	apiv1.Kinds_AcceptKindTable_FullMethodName: role.Operator,
+
 	// The error of a job can contain users' data, so even a list needs this role.
 	apiv1.Jobs_ListJobs_FullMethodName:  role.Admin,
 	apiv1.Jobs_RetryJobs_FullMethodName: role.Admin,

@@ -47,6 +47,7 @@ func (m *Monitor) Assess(
 	}
 	a.checkLimit(uint64(m.config.PlacementsMax()))
 	a.checkKinds(m.kindsInUse(v, requests))
+	a.checkLostWrites()
 	a.checkRequests(requests)
 	if n := automaticBlocks(v, visible); n > 0 {
 		a.warn(apiv1.Warning_AUTOMATIC_BLOCKS, "berth has blocked %s after crashes; see berth block list",

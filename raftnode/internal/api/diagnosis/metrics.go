@@ -26,6 +26,8 @@ var (
 			"for the first 10 among this server, its CAs and its callers. Absent without TLS.", "caller")
 	descDiverged = desc("berth_replicas_differing",
 		"Servers whose state differs from this one's at the same log index. Only the leader compares them.")
+	descLostWrites = desc("berth_kinds_with_lost_writes",
+		"Kinds for which a member has reported in the past hour that the database has lost confirmed writes.")
 	descBackup = desc("berth_backup_timestamp_seconds",
 		"When this server last sent a backup, in seconds since the Unix epoch, or 0. Aggregate with max.")
 	descBackupDue = desc("berth_backup_due_timestamp_seconds",
@@ -38,7 +40,7 @@ func (m *Monitor) Describe(ch chan<- *prometheus.Desc) {
 	m.requests.total.Describe(ch)
 	for _, d := range []*prometheus.Desc{
 		descLimit, descKindMembers, descBlocks, descTLS, descSetting,
-		descRenewal, descDiverged, descBackup, descBackupDue,
+		descRenewal, descDiverged, descLostWrites, descBackup, descBackupDue,
 	} {
 		ch <- d
 	}
@@ -74,6 +76,7 @@ func (m *Monitor) Collect(ch chan<- prometheus.Metric) {
 	if m.config.BackupAgeMax() > 0 {
 		gauge(descBackupDue, float64(m.backupDue(report.LastBackupUnixMs).Unix()))
 	}
+	gauge(descLostWrites, float64(len(kindsWithLostWrites(v))))
 	automatic := automaticBlocks(v, func(string) bool { return true })
 	gauge(descBlocks, float64(automatic), "berth")
 	gauge(descBlocks, float64(v.BlockCount()-automatic), "operator")

@@ -66,6 +66,8 @@ type Self struct {
 	PlacementsMax int
 	// AlarmsMax does the same for alarms.
 	AlarmsMax int
+	// IsDevelopment indicates a cluster whose members may start on any database table.
+	IsDevelopment bool
 }
 
 // Path is how a lookup was served, or why it could not be served under a read lease.
