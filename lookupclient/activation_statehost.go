@@ -97,7 +97,7 @@ func (h stateHost) setAlarm(ctx context.Context, at time.Time) error {
 		_, err := a.alarm.wakeBy(h.writeLifetime(ctx), at)
 		return err
 	}
-	if soonMs := jobrow.AlarmTime(0).UnixMilli(); a.hasMember() && !a.alarm.bound.Covers(soonMs) {
+	if soonMs := jobrow.AlarmTime(0).UnixMilli(); a.hasMember() && a.kind.Alarm != nil && !a.alarm.bound.Covers(soonMs) {
 		a.kind.table.alarms.request(a, soonMs, 0)
 	}
 	return nil

@@ -193,12 +193,8 @@ func HandleMessage[T, A any](s *State[T], name string, handle func(v *T, key *Ke
 	}
 }
 
-// EnableJobs lets the State send messages, and load rows that have jobs or have received a message. Without
-// EnableJobs, such a row fails to load, because the next write would erase its jobs. [HandleJob] and
-// [HandleMessage] call EnableJobs.
-//
-// A State keeps the stored jobs for whose names it has no handler. So deploy a release that calls only
-// EnableJobs before your first release with jobs: you can then roll back to it.
+// EnableJobs lets a State that has no handler send messages. [HandleJob] and [HandleMessage] call it, so no other
+// State needs it. Each State keeps the stored jobs and messages for which it has no handler.
 //
 // Call EnableJobs before the member joins. The Store must be that of package sqlstate, or a wrapper that
 // passes on each call with its context.

@@ -24,8 +24,11 @@ import (
 //     next activation then keeps that write from being applied late.
 //
 // The cluster has a limited number of alarms, so a key without entries gives its alarm up: see giveUpAlarm.
+//
+// A State without jobs and messages may load a row that another release has given some. It only keeps that header: it
+// starts no entry, and ends no alarm that an entry needs. The entries wait for a release that has their handlers.
 
-// keyJobs is the part of a stateCell that only a State with jobs has. It implements [keywork.Row].
+// keyJobs is the part of a stateCell for a row that may have a header. It implements [keywork.Row].
 type keyJobs[T any] struct {
 	cell    *stateCell[T]
 	binding *jobhook.Binding // the row that has the header
@@ -35,7 +38,8 @@ type keyJobs[T any] struct {
 	isWritten bool // a write of this activation has succeeded; only changes and writes use it
 }
 
-// storedHeader returns the header of the last load or successful write, or nil for a State without jobs.
+// storedHeader returns the header of the last load or successful write, or nil if the State has no jobs and the row
+// has no header.
 func (c *stateCell[T]) storedHeader() *jobrow.Header {
 	if c.jobs == nil {
 		return nil
@@ -47,11 +51,17 @@ func (c *stateCell[T]) storedHeader() *jobrow.Header {
 // that are due.
 func (c *stateCell[T]) loadJobs(claim *jobhook.Call) error {
 	a := c.activation
-	binding, text, err := claim.Bind(c.state.table, a.Identity)
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	bind := claim.BindIfHeader
+	if c.state.hasJobs() {
+		bind = claim.Bind
 	}
-	if !c.kind.mayLoadJobs {
+	binding, text, err := bind(c.state.table, a.Identity)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	case binding == nil:
+		return nil
+	case c.state.hasJobs() && !c.kind.mayLoadJobs:
 		return fmt.Errorf("%w: register the jobs and messages of kind %s before the member joins", ErrInvalid, a.Identity.Kind)
 	}
 	h, err := jobrow.ParseHeader(text)
@@ -97,7 +107,7 @@ func (j *keyJobs[T]) giveUpAlarm(ctx context.Context, obsolete *jobrow.Header) {
 // record makes h the stored header, and reports its difference from the previous header to the runner.
 func (j *keyJobs[T]) record(h *jobrow.Header, report jobrow.Report) {
 	j.stored.Store(h.AsStored())
-	if isUnchanged := len(report.Put) == 0 && len(report.Removed) == 0; isUnchanged {
+	if isUnchanged := len(report.Put) == 0 && len(report.Removed) == 0; isUnchanged || !j.cell.state.hasJobs() {
 		return
 	}
 	if j.queue == nil {
@@ -122,7 +132,7 @@ func (c *stateCell[T]) jobsAlarm() (time.Time, error) {
 }
 
 func (c *stateCell[T]) jobRow() keywork.Row {
-	if c.jobs == nil {
+	if c.jobs == nil || !c.state.hasJobs() {
 		return nil
 	}
 	return c.jobs

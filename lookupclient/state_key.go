@@ -126,7 +126,7 @@ func (k *Key) Send(to placement.Identity, name string, args any) error {
 
 func (k *Key) send(to placement.Identity, name string, args any) error {
 	if k.handlers == nil {
-		return fmt.Errorf("%w: the State has no jobs or messages; call State.EnableJobs", ErrInvalid)
+		return fmt.Errorf("%w: to send from a State without handlers, call State.EnableJobs before the member joins", ErrInvalid)
 	}
 	if !k.canSend {
 		return ErrNoService

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/berth/berth/lookupclient/internal/jobhook"
 	"github.com/berth/berth/placement"
 )
 
@@ -39,7 +40,7 @@ func (s *store[T]) takeHeader(
 ) (sql.NullString, error) {
 	header, value := splitHeader(column)
 	if !s.headers.RecordClaim(ctx, id, epoch, header) {
-		return value, fmt.Errorf("%w: the row has jobs or messages: run a release that has them, or call State.EnableJobs", ErrValue)
+		return value, fmt.Errorf("%w: the row has jobs or messages: %w", ErrValue, jobhook.ErrUnbound)
 	}
 	return value, nil
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net/http"
 	"runtime"
 	"slices"
 	"strings"
@@ -79,6 +78,7 @@ var timedRows = []jobRow{
 var releaseRows = []jobRow{
 	{"rollout", testJobsInRollout},
 	{"rollback", testJobsInRollback},
+	{"alarm-in-rollback", testAlarmOutlastsRollback},
 	{"timeouts", testJobsAndTimeouts},
 	{"own-alarm", testOwnAlarm},
 	{"no-service", testJobsWithoutService},
@@ -584,27 +584,46 @@ func testJobsInRollback(t *testing.T, k *noteKey) {
 	current.Stop()
 
 	withoutJobs := k.start(k.newRelease())
-	if got := k.try(func(*noteTurn) {}); got == http.StatusOK {
-		t.Error("a State without jobs has loaded a row with one")
-	}
+	k.change(appendLine("without jobs"))
+	time.Sleep(10 * time.Second)
+	k.want(1, "without jobs")
 	withoutJobs.Stop()
 
 	r := k.newRelease()
 	r.notes.EnableJobs()
 	withoutNames := k.start(r)
-	k.await("the end of its block", func() bool { return k.tryChange(appendLine("served")) == nil })
+	k.change(appendLine("served"))
 	sender.change(send(k, "message"))
 	sender.awaitError("has no message")
 	time.Sleep(10 * time.Second)
-	k.want(1, "served")
+	k.want(1, "without jobs", "served")
 	withoutNames.Stop()
 
 	k.start(k.withJobs())
 	sender.settle()
 	k.await("the job", func() bool { return len(k.stored().Jobs) == 0 })
-	if got := slices.Sorted(slices.Values(k.stored().Value.Lines)); !slices.Equal(got, []string{"kept", "message", "served"}) {
+	if got := slices.Sorted(slices.Values(k.stored().Value.Lines)); !slices.Equal(got, []string{"kept", "message", "served", "without jobs"}) {
 		t.Errorf("got the lines %q", got)
 	}
+}
+
+// The alarm must outlast a release without jobs, because no request wakes the key afterwards.
+func testAlarmOutlastsRollback(t *testing.T, k *noteKey) {
+	current := k.start(k.withJobs())
+	k.change(schedule(jobOptions{At: time.Now().Add(5 * time.Second), Args: "kept"}))
+	current.Stop()
+
+	r := k.newRelease()
+	r.kind.Alarm = func(context.Context, *lookupclient.Activation) (time.Time, error) { return time.Time{}, nil }
+	for _, release := range []*release{k.newRelease(), r} {
+		withoutJobs := k.start(release)
+		k.change(appendLine("served"))
+		time.Sleep(time.Minute)
+		withoutJobs.Stop()
+	}
+
+	k.start(k.withJobs())
+	k.settle("served", "served", "kept")
 }
 
 // The kind has the default IdleTimeout.

@@ -247,6 +247,27 @@ func TestJobs_Wrappers(t *testing.T) {
 	inNotary(t, "no-own-row", testClaimWithoutOwnRow)
 	inNotary(t, "write-to-unclaimed-row", testWriteToUnclaimedRow)
 	inNotary(t, "write-with-context-of-claim", testWriteWithContextOfClaim)
+	inNotary(t, "dropped-context-without-jobs", testDroppedContextWithoutJobs)
+}
+
+// A State without jobs may have a wrapper that drops the context. Only the rows whose header that would erase fail.
+func testDroppedContextWithoutJobs(t *testing.T, k *noteKey) {
+	r := k.newRelease()
+	inner := r.notes.Store
+	write := func(_ context.Context, id placement.Identity, epoch placement.Epoch, v note) (note, error) {
+		return inner.Write(context.Background(), id, epoch, v)
+	}
+	r.notes.Store = hookedStore{Store: inner, write: write}
+	k.insertRow("berth_state", k.id.Kind, fullHeader)
+	k.start(r)
+
+	if err := k.tryChange(appendLine("lost")); err == nil || !strings.Contains(err.Error(), "with its context") {
+		t.Errorf("got the error %v, want one about the wrapper's context", err)
+	}
+	k.wantColumn("berth_state", k.id.Kind, fullHeader)
+	other := k.newKey(t)
+	other.change(appendLine("served"))
+	other.want(0, "served")
 }
 
 // A shared statement has no context, so each row must have its header before it joins a group.

@@ -66,7 +66,7 @@ func goJobMutants() []Mutant {
 		goJobMutant("plain-state-loads-jobs", "a State without jobs loads a row with one, and erases it", rows,
 			patch{binding, `return header == ""`, "return true"}),
 		goJobMutant("wrapper-erases-jobs", "a wrapper of the Store that drops its context erases the jobs", rows,
-			patch{binding, "if t.hasBoundRows.Load() {", "if false {"}),
+			patch{binding, "if t.mayBeBound(rowID{t, id, epoch}) {", "if false {"}),
 		goJobMutant("last-claim-has-header", "a wrapper that also claims a second table erases the jobs", "TestJobs_Wrappers",
 			patch{binding, "	bound := rows[i]\n", "	bound := rows[i]\n	bound.header = rows[len(rows)-1].header\n"}),
 		goJobMutant("copy-gets-header", "a wrapper that also writes a second table copies the jobs", "TestJobs_Wrappers",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,7 +28,11 @@ var ErrUnbound = errors.New("jobs and messages need the Store of package sqlstat
 // Table is the side of one Store of package sqlstate. Its address identifies that Store. The zero value is ready
 // to use, and it is safe for concurrent use.
 type Table struct {
-	hasBoundRows atomic.Bool
+	hasBoundRows atomic.Bool // by a State with jobs, which binds each of its rows
+
+	// A State without jobs binds only the rows that have a header. Its other writes need no context.
+	keptRows    sync.Map // by rowID, the *byte that stands for its Binding
+	hasKeptRows atomic.Bool
 }
 
 // rowID names a row under one claim.
@@ -43,7 +48,7 @@ type claimedRow struct {
 	header string // JSON; empty if the row has none
 }
 
-// Call is one call of Claim or Write by a State with jobs. It is safe for concurrent use, because a wrapper may
+// Call is one call of Claim, or one call of Write for a bound row. It is safe for concurrent use, because a wrapper may
 // call its stores concurrently.
 type Call struct {
 	mu      sync.Mutex
@@ -53,6 +58,7 @@ type Call struct {
 	bound        claimedRow
 	others       []claimedRow
 	reachedBound bool
+	binding      *Binding // in a write; it keeps the row in Table.keptRows
 }
 
 type callKey struct{}
@@ -75,11 +81,42 @@ func BeginClaim(ctx context.Context) (context.Context, *Call) {
 // Usually the claim has reached one row, which need not be that of id in own: a wrapper may rename identities, or
 // spread them over tables. If the claim has reached several rows, the row of id in own must be among them.
 func (c *Call) Bind(own *Table, id placement.Identity) (_ *Binding, header string, _ error) {
+	b, header, err := bind(c.endClaim(), own, id)
+	if err == nil {
+		b.bound.table.hasBoundRows.Store(true)
+	}
+	return b, header, err
+}
+
+// BindIfHeader is [Call.Bind] for a State without jobs. It returns no Binding unless the claim has found a header, as
+// after a rollback from a release with jobs. So the rule asks nothing of such a State's Store until then.
+func (c *Call) BindIfHeader(own *Table, id placement.Identity) (_ *Binding, header string, _ error) {
+	rows := c.endClaim()
+	if !slices.ContainsFunc(rows, func(r claimedRow) bool { return r.header != "" }) {
+		return nil, "", nil
+	}
+	b, header, err := bind(rows, own, id)
+	if err != nil {
+		return nil, "", err
+	}
+	// A write can outlast its activation, so the row stays listed for as long as any write can use the Binding.
+	row, mark := b.bound, new(byte)
+	row.table.keptRows.Store(row, mark)
+	row.table.hasKeptRows.Store(true)
+	runtime.AddCleanup(b, func(row rowID) { row.table.keptRows.CompareAndDelete(row, mark) }, row)
+	return b, header, nil
+}
+
+// endClaim returns the rows that the claim has reached.
+func (c *Call) endClaim() []claimedRow {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	rows := c.others
 	c.isClaim, c.others = false, nil // a later write with this context would store an outdated header
-	c.mu.Unlock()
+	return rows
+}
 
+func bind(rows []claimedRow, own *Table, id placement.Identity) (_ *Binding, header string, _ error) {
 	i := 0
 	if len(rows) != 1 {
 		i = slices.IndexFunc(rows, func(r claimedRow) bool { return r.table == own && r.id == id })
@@ -96,14 +133,13 @@ func (c *Call) Bind(own *Table, id placement.Identity) (_ *Binding, header strin
 		}
 		others[i].header = ""
 	}
-	bound.table.hasBoundRows.Store(true)
 	return &Binding{bound: bound.rowID, others: slices.Clip(others)}, bound.header, nil
 }
 
 // BeginWrite returns the context for a call of Store.Write that stores a header in the bound row. Call
 // [Call.CheckWritten] after that has succeeded.
 func (b *Binding) BeginWrite(ctx context.Context, header string) (context.Context, *Call) {
-	c := &Call{bound: claimedRow{b.bound, header}, others: b.others}
+	c := &Call{bound: claimedRow{b.bound, header}, others: b.others, binding: b}
 	return context.WithValue(ctx, callKey{}, c), c
 }
 
@@ -142,7 +178,7 @@ func (t *Table) RecordClaim(ctx context.Context, id placement.Identity, epoch pl
 // needs none.
 //
 // If ctx does not know the row, it may be a bound row whose context a wrapper has dropped. So HeaderToWrite then
-// returns [ErrUnbound], unless the table has never had a bound row.
+// returns [ErrUnbound], unless that row is certainly not bound.
 func (t *Table) HeaderToWrite(ctx context.Context, id placement.Identity, epoch placement.Epoch) (string, error) {
 	if c, ok := ctx.Value(callKey{}).(*Call); ok {
 		c.mu.Lock()
@@ -152,10 +188,21 @@ func (t *Table) HeaderToWrite(ctx context.Context, id placement.Identity, epoch 
 			return row.header, nil
 		}
 	}
-	if t.hasBoundRows.Load() {
+	if t.mayBeBound(rowID{t, id, epoch}) {
 		return "", ErrUnbound
 	}
 	return "", nil
+}
+
+func (t *Table) mayBeBound(row rowID) bool {
+	if t.hasBoundRows.Load() {
+		return true
+	}
+	if !t.hasKeptRows.Load() {
+		return false
+	}
+	_, isKept := t.keptRows.Load(row)
+	return isKept
 }
 
 // find returns a row that the call knows, or nil. The caller holds mu.

@@ -178,8 +178,8 @@ export class Header {
   }
 
   /**
-   * Returns the text that a row stores: this header, followed by the rest. An empty header is left out, so that a State
-   * without jobs can read the row again.
+   * Returns the text that a row stores: this header, followed by the rest. An empty header is left out, so that the
+   * row is plain JSON again.
    *
    * @param {string | null} rest
    */

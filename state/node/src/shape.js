@@ -14,7 +14,7 @@
 /** @import { Owner } from "./owner.js" */
 import { apply, Changes } from "./change.js";
 import { notStored } from "./error.js";
-import { hasHeader, splitHeader } from "./header.js";
+import { splitHeader } from "./header.js";
 import { isContainer } from "./value.js";
 
 const PREFIX = /^v(\d+):/;
@@ -40,7 +40,7 @@ export class Shape {
     this.fields = Array.isArray(value) ? [] : Object.entries(value);
     /** The number of steps. */
     this.schema = this.#steps.length;
-    /** Whether a row may have a header. */
+    /** Whether this release can give a row a header. Any release keeps the header that a row has. */
     this.hasJobs = jobNames !== undefined;
   }
 
@@ -62,10 +62,6 @@ export class Shape {
    */
   read(owner, column) {
     const { identity } = owner;
-    // A State without these options would never run the row's jobs, and its reply to their alarm would end that alarm.
-    if (hasHeader(column) && !this.hasJobs) {
-      throw notStored(`${identity} has jobs or messages, and this release has neither option: pass jobs: {} to State.open, which keeps them`);
-    }
     const { header: storedHeader, rest } = splitHeader(identity, column);
     if (rest === null) return { text: null, header: storedHeader, storedHeader, isMigrated: false }; // the initial value needs no step
 

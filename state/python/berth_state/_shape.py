@@ -58,6 +58,7 @@ class Shape:
         self._defaults: dict[str, Any] = value if isinstance(value, dict) else {}
         self.fields = self._defaults.keys()  # the top-level fields, which each value gets
         self.schema = len(self._steps)
+        # Whether this release can give a row a header. Any release keeps the header that a row has.
         self.has_jobs = job_names is not None
 
     def column_of(self, text: Text) -> str | None:
@@ -106,11 +107,6 @@ class Shape:
     def split_header(self, identity: str, column: str | None) -> tuple[Header, str | None]:
         if column is None or not column.startswith(PREFIX + "{"):
             return NO_HEADER, column
-        if not self.has_jobs:
-            raise not_stored(
-                f"{identity} is from a release with jobs or messages: run such a release, "
-                "or pass the option jobs={} to keep them waiting"
-            )
         return split_header(identity, column)
 
 

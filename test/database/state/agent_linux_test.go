@@ -58,7 +58,7 @@ type hello struct {
 	HasDeadline, HasThreads      bool
 	HasJobs, CanSweep            bool
 	Jobs                         []string
-	Policies                     map[string]map[string]int
+	Policies                     map[string]map[string]any
 }
 
 // fakeAgent has the links of one kind, and the alarm of one of its keys. Its times are Unix

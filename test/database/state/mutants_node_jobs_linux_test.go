@@ -37,7 +37,7 @@ var nodeJobMutants = []mutant{
 	{"report-empty-reload", pg, "reports.js", " || this.#mirrored.has(owner.identity)", ""},
 	{"report-before-reply", pg, "keys.js", "if (hasAgentRead)", "if (false)"},
 
-	{"jobs-refused-row", pg, "shape.js", "hasHeader(column) && !this.hasJobs", "false"},
+	{"jobs-kept-row-in-group", pg, "groups.js", " || !this.#grouping.fits(args)", ""},
 	{"jobs-only-messages", pg, "options.js", " || options.messages !== undefined", ""},
 	{"jobs-no-function", pg, "options.js", `parseHandlers("jobs", option, runOf)`, "new Map()"},
 	{"jobs-json-column", pg, "table.js", " || this.#shape.hasJobs", ""},

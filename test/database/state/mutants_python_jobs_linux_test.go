@@ -75,7 +75,7 @@ var pythonJobMutants = []mutant{
 	{"message-handler-state-error", psycopg2, "_delivery.py", `self._refusal["isHandlerError"] = True`, ""},
 	{"message-records-max", psycopg2, "_delivery.py", "record_count >= DELIVERY_RECORDS_MAX", "False"},
 
-	{"jobs-refused-row", psycopg2, "_shape.py", "not self.has_jobs", "False"},
+	{"jobs-kept-row", psycopg2, "_kind.py", "if content.header is not copy.header:", "if self.entries:"},
 	{"jobs-json-column", psycopg2, "_table.py", " and not shape.has_jobs", ""},
 	{"jobs-list", psycopg2, "_listed.py", `not entry.get("sent")`, "True"},
 	{"jobs-list", psycopg2, "_kind.py", "text is not None or jobs", "True"},

@@ -10,8 +10,9 @@ import (
 // jobOptionTraps check jobs across releases, with the other options and calls, and in unit tests.
 var jobOptionTraps = []trap{
 	{"jobs-hello", all, withJobs(helloWithJobs)},
-	{"jobs-refused-row", all, refusesHeader("")},
-	{"jobs-refused-row-deadline", all, refusesHeader("deadline")},
+	{"jobs-kept-row", all, keepsHeader("")},
+	{"jobs-kept-row-deadline", all, keepsHeader("deadline")},
+	{"jobs-kept-row-in-group", grouping, keepsHeaderInGroup},
 	{"jobs-empty", all, keepsUnknownEntries("jobs-empty")},
 	{"jobs-only-messages", all, keepsUnknownEntries("jobs-only-messages")},
 	{"jobs-no-function", all, refusesToOpen("jobs-no-function", isMisuse+".*(function|callable)")},
@@ -32,20 +33,35 @@ func helloWithJobs(d *timed) {
 	}
 }
 
-// A release without the options would erase the jobs, or end their alarm.
-func refusesHeader(variant string) func(*session) {
+// A release without the options serves the row, and keeps its header. It must not end the alarm of a job.
+func keepsHeader(variant string) func(*session) {
 	return withLink(variant, func(d *timed) {
-		column := columnWith(`{"items":["a"],"at":null}`, storedJob("0-a", "work", past))
-		d.insertKey("1", column)
-		d.get().wantNotStored("StateError: .*jobs")
-		d.add("lost").wantNotStored("StateError: ")
-		d.do("delete").wantNotStored("StateError: ")
-		d.fire().wantError(".")
-		d.wantColumn(column)
+		entries := []jobrow.Entry{storedJob("0-a", "work", soon), {Token: "0-b", Name: "do", At: later * 1000, To: "wallet/1", Stamp: 5}}
+		d.insertKey("1", columnWith(`{"items":["a"],"at":null}`, entries...))
+		d.get().wantItems("a")
+		d.add("b").wantItems("a", "b")
+		if d.link().HasDeadline {
+			d.fire().wantNext(soon)
+		} else {
+			d.fire().wantError(".")
+		}
+		d.wantEqual("the entries", d.header().Entries, entries)
+		d.do("delete").wantSuccess()
+		d.wantEqual("the entries after delete", d.header().Entries, entries[1:])
 		if d.link().HasJobs {
 			d.t.Fatal("the hello has hasJobs")
 		}
 	})
+}
+
+// A shared statement that took a header for JSON would fail for all its rows.
+func keepsHeaderInGroup(s *session) {
+	s = s.anotherWith("", groupCommit).primed()
+	(&timed{session: s}).insertKey("3", columnWith(`{"items":[]}`, storedJob("0-a", "work", soon)))
+	s.addToAll("a", "1", "2", "3").wantErrors()
+	s.audit()
+	s.addToAll("b", "1", "2", "3").wantErrors()
+	s.wantCommits(0, 2)
 }
 
 // The release for a rollback serves the keys, and their jobs and messages wait with their alarms.
