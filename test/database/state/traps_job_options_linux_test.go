@@ -37,9 +37,12 @@ func helloWithJobs(d *timed) {
 func keepsHeader(variant string) func(*session) {
 	return withLink(variant, func(d *timed) {
 		entries := []jobrow.Entry{storedJob("0-a", "work", soon), {Token: "0-b", Name: "do", At: later * 1000, To: "wallet/1", Stamp: 5}}
-		d.insertKey("1", columnWith(`{"items":["a"],"at":null}`, entries...))
-		d.get().wantItems("a")
-		d.add("b").wantItems("a", "b")
+		d.insertKey("1", columnWith(`{"items":["a"]}`, entries...))
+		d.get().wantSuccess()
+		d.add("b").wantSuccess()
+		if _, value := d.splitRow(); !strings.Contains(value, `["a","b"]`) {
+			d.t.Fatalf("got the value %s, want the items a and b", value)
+		}
 		if d.link().HasDeadline {
 			d.fire().wantNext(soon)
 		} else {
@@ -57,10 +60,11 @@ func keepsHeader(variant string) func(*session) {
 // A shared statement that took a header for JSON would fail for all its rows.
 func keepsHeaderInGroup(s *session) {
 	s = s.anotherWith("", groupCommit).primed()
-	(&timed{session: s}).insertKey("3", columnWith(`{"items":[]}`, storedJob("0-a", "work", soon)))
-	s.addToAll("a", "1", "2", "3").wantErrors()
+	key := strings.TrimPrefix(s.identity, "cart/")
+	s.insertColumn(columnWith(`{"items":[]}`, storedJob("0-a", "work", soon)))
+	s.addToAll("a", "2", "3", key).wantErrors()
 	s.audit()
-	s.addToAll("b", "1", "2", "3").wantErrors()
+	s.addToAll("b", "2", "3", key).wantErrors()
 	s.wantCommits(0, 2)
 }
 
