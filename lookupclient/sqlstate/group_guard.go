@@ -1,6 +1,7 @@
 package sqlstate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,14 @@ import (
 // Open checks all three. Each shared statement checks the last two again, because they can change.
 // Options.GroupCommit skips all these checks, and changes nothing else.
 
+// These are the reasons in the log.
+const (
+	reasonWrapper = "the pool or the driver is wrapped, or is neither pgx nor lib/pq"
+	reasonHook    = "a hook or a tracer reads a value of the context"
+	reasonTable   = "the table has a trigger, a further column or the like, the isolation level is not READ COMMITTED, " +
+		"or the catalog is not readable"
+)
+
 // groupGuard ends the sharing of statements once it could be observed. It is safe for concurrent use.
 type groupGuard struct {
 	db        *sqlpool.DB
@@ -31,7 +40,7 @@ type groupGuard struct {
 	isStopped atomic.Bool
 }
 
-// newGroupGuard returns nil if a shared statement could already be observed.
+// newGroupGuard returns nil if a shared statement could already be observed, and logs why.
 func newGroupGuard(ctx context.Context, db *sqlpool.DB, table *table) (*groupGuard, error) {
 	lifetime, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -45,16 +54,19 @@ func newGroupGuard(ctx context.Context, db *sqlpool.DB, table *table) (*groupGua
 	})
 
 	g := &groupGuard{db: db, table: table}
-	isPlain, err := g.hasPlainPath(watched)
+	obstacle, err := g.findObstacle(watched)
 	switch {
 	case mayConcernOneRow(err): // the role may not read the catalog, or the server only resembles PostgreSQL
-		return nil, nil
+		obstacle = reasonTable
 	case err != nil:
 		return nil, err
-	case !isPlain || hasHook.Load():
-		return nil, nil
+	case obstacle == "" && hasHook.Load():
+		obstacle = reasonHook
+	case obstacle == "":
+		return g, nil
 	}
-	return g, nil
+	g.stop(ctx, obstacle)
+	return nil, nil
 }
 
 // isKeyOfDialer reports whether a key belongs to package net, which reads the context of each new connection.
@@ -62,14 +74,18 @@ func isKeyOfDialer(key any) bool {
 	return key != nil && reflect.TypeOf(key).PkgPath() == "internal/nettrace"
 }
 
-// hasPlainPath reports whether statements go directly to the driver, and from there to a plain table.
-func (g *groupGuard) hasPlainPath(ctx context.Context) (bool, error) {
-	return sqlpool.Run(ctx, g.db, func(c sqlpool.Conn) (isPlain bool, err error) {
+// findObstacle returns "" if statements go directly to the driver, and from there to a plain table. Otherwise it
+// returns the reason for the log.
+func (g *groupGuard) findObstacle(ctx context.Context) (string, error) {
+	return sqlpool.Run(ctx, g.db, func(c sqlpool.Conn) (string, error) {
 		if !c.IsPlainPostgres {
-			return false, nil
+			return reasonWrapper, nil
 		}
-		err = c.QueryRow(ctx, g.table.inGroupStatement(groupCheck)).Scan(&isPlain)
-		return isPlain, err
+		var isPlain bool
+		if err := c.QueryRow(ctx, g.table.inGroupStatement(groupCheck)).Scan(&isPlain); err != nil || isPlain {
+			return "", err
+		}
+		return reasonTable, nil
 	})
 }
 
@@ -79,7 +95,8 @@ func (g *groupGuard) allows() bool { return g == nil || !g.isStopped.Load() }
 // stop lasts until the process ends. Otherwise the database would have to reject a statement now and then.
 func (g *groupGuard) stop(ctx context.Context, reason string) {
 	if !g.isStopped.Swap(true) {
-		const message = "identities no longer share statements, which lowers the rate of writes under load"
+		const message = "identities share no statements, which lowers the rate of writes under load; " +
+			"set Options.NoGroupCommit to accept that, or see Shared statements in berth's docs/database.md"
 		ctxlog.From(ctx).Warn(message, "table", g.table.name, "reason", reason)
 	}
 }
@@ -109,7 +126,7 @@ func runShared[T any](
 			if value := caller.Value(key); value != nil {
 				isObserved.Store(true)
 				cancel()
-				g.stop(caller, fmt.Sprintf("a hook of the pool reads the context's value for a key of type %T", key))
+				g.stop(caller, fmt.Sprintf("%s, for a key of type %T", reasonHook, key))
 				return value
 			}
 		}
@@ -122,9 +139,9 @@ func runShared[T any](
 	}
 	if mayConcernOneRow(err) {
 		// The cause is either one of the rows, or the statement's check of the table.
-		isPlain, err := g.hasPlainPath(watched)
-		if (err == nil && !isPlain) || outcome.IsDenied(err) {
-			g.stop(callers[0], "the table has changed, as by a new trigger, or the catalog is not readable")
+		obstacle, err := g.findObstacle(watched)
+		if (err == nil && obstacle != "") || outcome.IsDenied(err) {
+			g.stop(callers[0], cmp.Or(obstacle, reasonTable))
 		}
 	}
 	return result, err

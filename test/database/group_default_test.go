@@ -9,6 +9,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"log"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -159,6 +160,34 @@ func TestNoGroupCommit(t *testing.T) {
 	if !errors.Is(err, lookupclient.ErrInvalid) {
 		t.Errorf("with both options: got %v, want ErrInvalid", err)
 	}
+}
+
+// The test replaces the default logger, so it cannot be parallel.
+func TestDefaultGroups_SaysWhyNot(t *testing.T) {
+	var logged bytes.Buffer
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged) // the default handler of slog writes there
+	wantReason := func(reason string) {
+		t.Helper()
+		defer logged.Reset()
+		lines, want := strings.Count(logged.String(), "share no statements"), min(len(reason), 1)
+		if lines != want || !strings.Contains(logged.String(), reason) {
+			t.Errorf("got the log %q, want %d lines with %q", &logged, want, reason)
+		}
+	}
+	site := newSite(t, stores[0])
+	site.start(t)
+	wantReason("")
+
+	_, err := sqlstate.OpenPgx[int](t.Context(), tenantPool{map[any]*pgxpool.Pool{nil: site.machine(t).pool(t)}})
+	check(t, err)
+	wantReason("wrapped")
+
+	site.exec(t, "ALTER TABLE berth_state ADD updated timestamptz DEFAULT now()")
+	wantOwnCommits(t, site, site.start(t))
+	wantReason("further column")
+	openWith[int](t, site, sqlstate.Options{NoGroupCommit: true})
+	wantReason("")
 }
 
 type tenantKey struct{}

@@ -97,5 +97,5 @@ function databaseOf(pool, table, groupCommit, shape) {
   const driver = driverOf(pool, table, shape.schema > 0 || shape.hasJobs);
   const database = new Database(driver);
   if (groupCommit === false || !driver.grouping) return database;
-  return new GroupedDatabase(database, driver.grouping, groupCommit === true);
+  return new GroupedDatabase(database, driver.grouping, table, groupCommit === true);
 }

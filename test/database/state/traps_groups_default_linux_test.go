@@ -20,6 +20,7 @@ var defaultGroupTraps = []trap{
 	{"default-query-logger", asyncpg, func(s *session) { s.inOwnProcess().another("query-logger").wantOwnCommits() }},
 
 	{"default-audit-trigger", grouping, auditTrigger},
+	{"default-says-why", grouping, saysWhyNotShared},
 	{"default-later-trigger", grouping, laterTrigger},
 	{"default-trigger-during-writes", grouping, triggerDuringWrites},
 	{"default-row-policy", grouping, observedBy("ALTER TABLE {table} ENABLE ROW LEVEL SECURITY; CREATE POLICY everyone ON {table} USING (true)")},
@@ -92,6 +93,23 @@ func auditTrigger(s *session) {
 	if wasShared() {
 		s.t.Errorf("got a shared statement, want none")
 	}
+}
+
+// Each State that shares nothing logs the reason once, unless its option has turned sharing off.
+func saysWhyNotShared(s *session) {
+	wantWarnings := func(reason string, want int) {
+		s.t.Helper()
+		s.start("countWarningsWith", "in the table "+s.table+" share no statements, because "+reason).wantValue(want)
+	}
+	s.addToAll("a", crowd...).wantErrors()
+	wantWarnings("", 0)
+	s.another("tenants").wantOwnCommits()
+	wantWarnings("the pool", 1)
+	s.exec("ALTER TABLE {table} ADD updated timestamptz DEFAULT now()")
+	s.anotherWith("", options{"groupCommit": false}).wantOwnCommits()
+	s.another("").wantOwnCommits()
+	wantWarnings("the table", 1)
+	wantWarnings("", 2)
 }
 
 func laterTrigger(s *session) {
