@@ -6,6 +6,7 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -92,8 +93,12 @@ func expire(_ context.Context, job *lookupclient.Job[Cart, struct{}]) (lookupcli
 func (s shop) streamItems(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	for cart, err := range s.carts.Watch(r.Context(), a) {
-		if err != nil {
+		if r.Context().Err() != nil || errors.Is(err, lookupclient.ErrGone) {
 			return // the client has disconnected, or the cart is moving to another instance
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+			return
 		}
 		fmt.Fprintf(w, "data: %q\n\n", cart.Items)
 		if http.NewResponseController(w).Flush() != nil {

@@ -116,7 +116,8 @@ app.get("/chats/:key/events", async (req, res) => {
   try {
     for await (const chat of chats.watch(req.headers, { signal })) send(chat);
   } catch (error) {
-    if (!signal.aborted && !(error instanceof StateError)) throw error;
+    const hasMoved = error instanceof StateError && error.hasMoved;
+    if (!signal.aborted && !hasMoved) throw error;
   } finally {
     drafts.off(`chat/${req.params.key}`, sendDraft);
   }

@@ -20,8 +20,8 @@ export const streamOrder = (orders) => async (req, res) => {
       if (!hasRoom) await once(res, "drain", { signal });
     }
   } catch (error) {
-    // The client has left, or the order is moving and the client must reconnect.
-    if (!signal.aborted && !(error instanceof StateError)) throw error;
+    const hasMoved = error instanceof StateError && error.hasMoved; // the client must reconnect
+    if (!signal.aborted && !hasMoved) throw error;
   }
   res.end();
 };

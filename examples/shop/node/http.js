@@ -17,6 +17,7 @@ export const isBetween = (value, least, most) => Number.isInteger(value) && leas
 /** @type {ErrorRequestHandler} */
 export const respondToError = (error, req, res, next) => {
   if (res.headersSent) return next(error);
+  res.type("json"); // a stream may have set another type
   const refusal = error.expose ? invalidBody() : error; // express.json marks its errors with expose
   if (refusal instanceof Refusal) return res.status(refusal.status).json({ error: refusal.message });
   console.error(error);

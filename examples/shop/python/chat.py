@@ -6,9 +6,10 @@ It does not authenticate users.
 
 import asyncio
 import json
+import logging
 import os
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import aclosing, asynccontextmanager
 from typing import TypedDict
 
 import asyncpg
@@ -136,13 +137,17 @@ async def erase(request: Request, customer: str) -> object:
 
 @app.get("/chats/{customer}/events")
 async def stream(request: Request, customer: str) -> StreamingResponse:
+    await app.state.chats.get(request.headers)  # as in the order's stream
     queue: asyncio.Queue[object] = asyncio.Queue(16)
 
     async def follow_chat() -> None:
-        with suppress(StateError):
+        try:
             async with aclosing(app.state.chats.watch(request.headers)) as updates:
                 async for chat in updates:
                     await queue.put(chat)
+        except StateError as error:
+            if not error.has_moved:
+                logging.exception("the stream of a chat has failed")
         await queue.put(None)  # ends the stream
 
     async def events() -> AsyncIterator[str]:

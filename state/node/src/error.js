@@ -4,11 +4,12 @@ export class StateError extends Error {
 
   /**
    * @param {string} [message]
-   * @param {{ cause?: unknown, mayBeStored?: boolean }} [options]
+   * @param {{ cause?: unknown, mayBeStored?: boolean, hasMoved?: boolean }} [options]
    */
   constructor(message, options) {
     super(message, options);
     this.mayBeStored = options?.mayBeStored ?? true;
+    this.hasMoved = options?.hasMoved ?? false;
   }
 }
 
@@ -24,7 +25,7 @@ export class HandlerError extends Error {
  * Returns the error of a call that has sent no write.
  *
  * @param {string} message
- * @param {{ cause?: unknown }} [options]
+ * @param {{ cause?: unknown, hasMoved?: boolean }} [options]
  */
 export function notStored(message, options) {
   return new StateError(message, { ...options, mayBeStored: false });
@@ -33,4 +34,9 @@ export function notStored(message, options) {
 /** @param {{ identity: string }} owner */
 export function closedError({ identity }) {
   return notStored(`the State of ${identity.split("/")[0]} is closed`);
+}
+
+/** @param {{ identity: string }} owner */
+export function movedError({ identity }) {
+  return notStored(`${identity} has moved or was released since this request began`, { hasMoved: true });
 }

@@ -100,11 +100,12 @@ export class Watches {
     const name = `${owner.epoch} ${owner.identity}`;
     if (!this.#agent.exists || this.#outlasted.has(name)) return;
     this.#outlasted.add(name);
-    const { error = "it is moving, or was released" } = await this.#agent.outlast(owner);
+    const { error } = await this.#agent.outlast(owner);
+    const message = `the watch of ${owner.identity} has ended: ${error ?? "it is moving, or was released"}. Watch it in a new request`;
     this.#outlasted.delete(name);
     for (const watcher of this.#watchers.get(owner.identity) ?? []) {
       if (watcher.epoch !== owner.epoch) continue;
-      watcher.failure = notStored(`the watch of ${owner.identity} has ended: ${error}. Watch it in a new request`);
+      watcher.failure = notStored(message, { hasMoved: error === undefined });
       watcher.wake();
     }
   }

@@ -8,19 +8,24 @@ class StateError(Exception):
 
     may_be_stored is false only if the call has sent no write. Otherwise its change may be stored,
     now or later.
+
+    has_moved is true if a watch or a read has ended only because its key has moved or was released.
+    A new request reaches the next owner.
     """
 
     __module__ = "berth_state"  # the name in a traceback is the one to import
 
     may_be_stored = True
+    has_moved = False
 
-    def __init__(self, *args: object, may_be_stored: bool = True) -> None:
+    def __init__(self, *args: object, may_be_stored: bool = True, has_moved: bool = False) -> None:
         super().__init__(*args)
         self.may_be_stored = may_be_stored
+        self.has_moved = has_moved
 
 
-def not_stored(message: str) -> StateError:
-    return StateError(message, may_be_stored=False)
+def not_stored(message: str, *, has_moved: bool = False) -> StateError:
+    return StateError(message, may_be_stored=False, has_moved=has_moved)
 
 
 def closed_error(kind: str) -> StateError:
@@ -33,6 +38,7 @@ def copy_of(error: StateError, *, has_sent: bool = True) -> StateError:
     A shared exception would collect the traceback of each caller that raises it.
     """
     copy = StateError(*error.args, may_be_stored=error.may_be_stored and has_sent)
+    copy.has_moved = error.has_moved
     copy.__cause__ = error.__cause__
     return copy
 

@@ -78,10 +78,12 @@ class Watches:
         def end(reply: Frame) -> None:
             # Remove the call first, so that a watch that starts from now on makes a new one.
             self._outlasting.pop(owner, None)
-            reason = reply.get("error") or "the key is moving, or was released"
+            failure = reply.get("error")
+            reason = failure or "the key is moving, or was released"
+            message = f"the watch of {owner.identity} has ended: {reason}"
             for watch in self._of(owner.identity):
                 if watch.owner == owner:
-                    watch.end(not_stored(f"the watch of {owner.identity} has ended: {reason}"))
+                    watch.end(not_stored(message, has_moved=not failure))
 
         link.call({"op": "outlast", **owner.fields()}, end)
 

@@ -76,6 +76,7 @@ func endedEpoch(d *timed) {
 	d.under(5).add("a").wantItems("a")
 	d.end(5)
 	d.under(5).get().wantNotStored(hasMoved)
+	d.under(5).get().wantHasMoved(hasMoved, true)
 	d.under(5).add("b").wantItems("a", "b")
 	d.under(5).get().wantNotStored(hasMoved)
 

@@ -7,6 +7,7 @@ var watchTraps = []trap{
 	{"watch-slow-reader", all, withJobs(slowWatcher)},
 	{"watch-failed-write", all, withJobs(watchesFailedWrite)},
 	{"watch-key-stops", all, withJobs(watchedKeyStops)},
+	{"watch-failed-load", all, withJobs(watchFailsToLoad)},
 	{"watch-link-lost", all, withJobs(watchLosesLink)},
 	{"watch-close", batching, withJobs(closeDuringWatch)},
 	{"watch-signal", node, withJobs(abortedWatch)},
@@ -94,8 +95,8 @@ func watchedKeyStops(d *timed) {
 	stop := d.keepKeys()
 	first, second := d.watch("first")(), d.watch("second")()
 	stop()
-	first.wantError("StateError: ")
-	second.wantError("StateError: ")
+	first.wantHasMoved("StateError: ", true)
+	second.wantHasMoved("StateError: ", true)
 	if got := d.agent.callsOf("outlast")[0]; got.Key != "1" || got.Epoch != "1" {
 		d.t.Fatalf("got the call %+v, want the key and its epoch", got)
 	}
@@ -107,12 +108,27 @@ func watchedKeyStops(d *timed) {
 	pending.wantItems("a")
 }
 
+func (c *call) wantHasMoved(pattern string, want bool) {
+	c.t.Helper()
+	if r := c.wantError(pattern); r.HasMoved == nil || *r.HasMoved != want {
+		c.t.Fatalf("%s: got the error %q, whose hasMoved is not %v", c.action, r.Error, want)
+	}
+}
+
+// A stream ignores a move, so a row that cannot be loaded must not look like one.
+func watchFailsToLoad(d *timed) {
+	d.keepKeys()
+	d.exec(`INSERT INTO {table} (identity, epoch, version, value) VALUES ('` + d.identity + `', 0, 1, 'v9:{}')`)
+	d.start("startWatch", "w").wantSuccess()
+	d.start("nextValue", "w").wantHasMoved("StateError: .*newer release", false)
+}
+
 func watchLosesLink(d *timed) {
 	d.keepKeys()
 	pending := d.watch("w")()
 	d.eventually("the State has not called outlast", func() bool { return len(d.agent.callsOf("outlast")) > 0 })
 	_ = d.link().conn.Close()
-	pending.wantError("StateError: ")
+	pending.wantHasMoved("StateError: ", false)
 }
 
 func closeDuringWatch(d *timed) {

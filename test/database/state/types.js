@@ -97,7 +97,7 @@ await State.open(memory(), "counter", initial, { deadline: async (counter) => co
 await State.open(memory(), "counter", initial, { deadline: () => null, onDeadline: (own, _, { signal }) => signal.throwIfAborted() });
 console.log((await carts.sweep()).toFixed());
 
-console.log(new StateError("failed").mayBeStored);
+console.log(new StateError("failed").mayBeStored, new StateError("failed").hasMoved);
 
 // As in the manual. Each handler gets the type of the value, and so does the change that a job returns.
 const chats = await State.open(memory(), "chat", { messages: /** @type {string[]} */ ([]), paid: 0 }, {

@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"encoding/json/v2"
+	"errors"
 	"fmt"
+	"log"
 	"net/http"
 	"sync"
 	"time"
@@ -61,6 +63,9 @@ func (s *Support) stream(w http.ResponseWriter, r *http.Request, a *lookupclient
 	defer stop()
 	for chat, err := range s.chats.Watch(r.Context(), a) {
 		if err != nil {
+			if r.Context().Err() == nil && !errors.Is(err, lookupclient.ErrGone) {
+				log.Print(err)
+			}
 			return
 		}
 		send(chat)

@@ -96,6 +96,6 @@ for await (const line of createInterface({ input: process.stdin })) {
   const order = JSON.parse(line);
   run(order).then(
     (value) => console.log(JSON.stringify({ id: order.id, value })),
-    (error) => console.log(JSON.stringify({ id: order.id, error: `${error.name}: ${error.message}`, mayBeStored: error.mayBeStored })),
+    (error) => console.log(JSON.stringify({ id: order.id, error: `${error.name}: ${error.message}`, mayBeStored: error.mayBeStored, hasMoved: error.hasMoved })),
   );
 }

@@ -36,7 +36,9 @@ def report(order: Any, **result: object) -> None:
 
 def report_error(order: Any, error: Exception) -> None:
     may_be_stored = getattr(error, "may_be_stored", None)
-    report(order, error=f"{type(error).__name__}: {error}", mayBeStored=may_be_stored)
+    has_moved = getattr(error, "has_moved", None)
+    text = f"{type(error).__name__}: {error}"
+    report(order, error=text, mayBeStored=may_be_stored, hasMoved=has_moved)
 
 
 def start_action(order: Any) -> Any:
