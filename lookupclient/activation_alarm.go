@@ -158,7 +158,14 @@ func (k *keyAlarm) end(ctx context.Context) error {
 		return nil // it has no alarm
 	}
 	if err == nil {
+		k.noteMove()
 		_, err = a.kind.table.alarms.set(ctx, a, 0, version)
 	}
 	return err
+}
+
+// noteMove tells the member's host that the alarm is about to end, or to be postponed.
+func (k *keyAlarm) noteMove() {
+	a := k.activation
+	a.host().workHost().NoteAlarmMoved(a.Identity.Kind)
 }

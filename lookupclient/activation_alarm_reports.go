@@ -104,6 +104,7 @@ func (x *tableAlarms) run(incarnation *leaseclock.Lease, key reports.Key) {
 		// A stop waits for this handler, so the result is queued before the release.
 		defer func() { x.report(incarnation, key, nextMs, err) }()
 		nextMs, err = a.alarm.call(ctx)
+		a.alarm.noteMove()
 		return err
 	})
 	if !called {

@@ -2,6 +2,7 @@ package lookupclient
 
 import (
 	"context"
+	"iter"
 	"log/slog"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 type memberClient struct {
 	memberCalls
 	members     apiv1.MembersClient
+	kinds       apiv1.KindsClient
 	callTimeout time.Duration // Config.Timeout
 
 	// The member has its own stream to the leader, which it opens and renews with these.
@@ -43,6 +45,8 @@ type memberClient struct {
 
 // memberCalls are the methods of a [Client] that a member calls.
 type memberCalls interface {
+	Alarms(ctx context.Context, f AlarmFilter) iter.Seq2[AlarmInfo, error]
+	Kind(ctx context.Context, name string) (KindInfo, bool, error)
 	Kinds(ctx context.Context) ([]KindInfo, error)
 	PlaceAll(ctx context.Context, ids []placement.Identity) ([]Result, error)
 	ResolveAfter(ctx context.Context, id placement.Identity, epoch placement.Epoch) (Placement, error)
@@ -59,6 +63,7 @@ func (c *Client) forMember() *memberClient {
 	return &memberClient{
 		memberCalls: c,
 		members:     apiv1.NewMembersClient(c.conn),
+		kinds:       apiv1.NewKindsClient(c.conn),
 		callTimeout: c.config.Timeout,
 		servers:     c.conn.servers(),
 		tlsKeys:     c.conn.tlsKeys(),

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"sync"
 	"time"
 
 	"github.com/berth/berth/internal/keywork"
@@ -59,8 +59,8 @@ func (t *stateTable) Header(ctx context.Context, key string) (string, error) {
 // sweptPage is what a scan has learned for the keys that it has selected.
 type sweptPage struct {
 	*stateTable
-	jobsAt         map[string]int64 // by key, the time of its earliest job or message
-	settlesOnPlace bool
+	jobsAt         map[string]int64     // by key, the time of its earliest job or message
+	settlesOnPlace func() (bool, error) // calls the cluster once, and only if a key is woken
 }
 
 // Scan selects each row with a job or a message. Only Kind.Alarm knows the deadlines in a value, so for a kind with that
@@ -74,20 +74,23 @@ func (t *stateTable) Scan(ctx context.Context, after string) (sweep.Page, error)
 	page := sweep.Page{Rows: len(rows), Next: next, Wake: p.wake}
 	for _, row := range rows {
 		h, err := jobrow.ParseHeader(row.Header)
+		// The load of an unreadable row will fail too, and so report the row.
+		need := sweep.Need{Key: row.Key, IsUncertain: err != nil || (row.HasValue && p.kind.recoversDeadlines())}
 		if err == nil && h.HasEntries() {
-			p.jobsAt[row.Key] = h.EarliestMs()
+			need.At = max(1, h.EarliestMs())
+			p.jobsAt[row.Key] = need.At
 		}
-		isUnreadable := err != nil // its load will fail too, and so report the row
-		if isUnreadable || h.HasEntries() || (row.HasValue && p.kind.recoversDeadlines()) {
-			page.Keys = append(page.Keys, row.Key)
+		if need.IsUncertain || need.At != 0 {
+			page.Needs = append(page.Needs, need)
 		}
 	}
-	if len(page.Keys) == 0 {
-		return page, nil
-	}
-	kinds, err := p.m.client.Kinds(ctx)
-	p.settlesOnPlace = slices.ContainsFunc(kinds, func(k KindInfo) bool { return k.Name == p.name && k.Settle == placement.SettleOnPlace })
-	return page, err
+	p.settlesOnPlace = sync.OnceValues(func() (bool, error) {
+		ctx, cancel := context.WithTimeout(t.m.ctx, sweep.CallTimeout)
+		defer cancel()
+		info, _, err := t.m.client.Kind(ctx, t.name)
+		return info.Settle == placement.SettleOnPlace, err
+	})
+	return page, nil
 }
 
 // wake activates a key, and returns once the key has its alarm, or has an owner that keeps trying to set it.
@@ -99,8 +102,12 @@ func (p *sweptPage) wake(ctx context.Context, key string) error {
 	id := placement.Identity{Kind: p.name, Key: key}
 	jobsAt, hasJobs := p.jobsAt[key]
 	isDue := hasJobs && jobsAt <= time.Now().UnixMilli()
+	settlesOnPlace, err := p.settlesOnPlace()
+	if err != nil {
+		return err
+	}
 	var on placement.Incarnation
-	if !isDue || p.settlesOnPlace { // another member would activate a key of such a kind only for a request
+	if !isDue || settlesOnPlace { // another member would activate a key of such a kind only for a request
 		if on = p.m.State().Incarnation; on == 0 {
 			return ErrLeaseLost
 		}

@@ -24,7 +24,7 @@ type linkedWork struct {
 }
 
 // SetLinkedWork makes the member's host use the agent's States. The caller must then call [keywork.Host.CheckTables]
-// and [keywork.Host.SweepAfterRestore] after the join, because only the agent knows when its service stops.
+// and [keywork.Host.Run] after the join, because only the agent knows when its service stops.
 func (p privateMemberConfig) SetLinkedWork(
 	config keywork.Config, rowOf func(*Activation) keywork.Row, jobStopTime time.Duration,
 ) {
@@ -74,6 +74,9 @@ func (m *Member) describeStates() keywork.Config {
 				TableID:     k.state.storeID(),
 				MayHaveJobs: k.hasJobs(),
 				Table:       m.newStateTable(name, k),
+				Marks:       k.state.scanner(),
+
+				HasHiddenDeadlines: k.recoversDeadlines(),
 			}
 		}
 	}
@@ -90,7 +93,7 @@ func afterTableCheck(host *keywork.Host, activate func(context.Context, *Activat
 	}
 }
 
-// startStoredWork checks the tables of a member that has just joined, and then looks for a restore. If the check fails,
+// startStoredWork checks the tables of a member that has just joined, and then runs its host. If the check fails,
 // the member leaves the cluster and is closed.
 func (m *Member) startStoredWork(ctx context.Context) error {
 	if m.config.linked != nil {
@@ -108,7 +111,7 @@ func (m *Member) startStoredWork(ctx context.Context) error {
 	}()
 	err := m.work.CheckTables(checking)
 	if err == nil {
-		go m.work.SweepAfterRestore(m.ctx)
+		go m.work.Run(m.ctx)
 		return nil
 	}
 
@@ -144,6 +147,32 @@ func (w workMember) LiveMembers(ctx context.Context) (live []*apiv1.Member, _ er
 		}
 	})
 	return live, err
+}
+
+func (w workMember) KindTable(ctx context.Context, kind string) (*apiv1.KindTable, error) {
+	return tableRecord(w.m.client.kinds.GetKindTable(ctx, &apiv1.GetKindTableRequest{Kind: kind}))
+}
+
+func (w workMember) ReportTable(ctx context.Context, report *apiv1.ReportKindTableRequest) (*apiv1.KindTable, error) {
+	return tableRecord(w.m.client.kinds.ReportKindTable(ctx, report))
+}
+
+// tableRecord returns the result of a call, with the host's error for a cluster that is too old.
+func tableRecord(record *apiv1.KindTable, err error) (*apiv1.KindTable, error) {
+	if e, ok := errors.AsType[*Error](err); ok && e.Reason == apiv1.ReasonUnsupportedVersion {
+		return nil, keywork.ErrNoRecords
+	}
+	return record, err
+}
+
+func (w workMember) VisitAlarms(ctx context.Context, kind string, visit func(key string, due time.Time)) error {
+	for alarm, err := range w.m.client.Alarms(ctx, AlarmFilter{Kind: kind}) {
+		if err != nil {
+			return err
+		}
+		visit(alarm.Identity.Key, alarm.Due)
+	}
+	return nil
 }
 
 func (w workMember) WithRow(

@@ -87,5 +87,5 @@ func (k kindTables) SweepPage(ctx context.Context, kind, after string) (sweep.Re
 	if !hasTable(k[kind]) {
 		return sweep.Result{}, ErrNoState
 	}
-	return sweepPage(ctx, k[kind].Table, after)
+	return sweep.WakePage(ctx, func(ctx context.Context) (sweep.Page, error) { return k[kind].Table.Scan(ctx, after) })
 }

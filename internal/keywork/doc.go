@@ -10,10 +10,13 @@
 // Each concern of the host has a file, and the larger ones have a package below this one:
 //
 //	host.go                the configuration, and the member's labels
-//	tables.go              checks that all members of a kind use the same table
+//	run.go                 starts the work in the background
+//	tables.go, records.go  checks that a kind has its own table, and the table its own cluster
 //	queue.go, runner       runs the jobs and delivers the messages of each activation, and drains them for a stop
 //	messages.go, post.go   carries messages between members
 //	sweeps.go, sweep       sets the alarms of a kind again
+//	stamps.go              notices a restore of the database, where a quick sweep cannot
+//	lostwrites.go          reports that the database has lost confirmed writes
 //	calls.go, jobcalls     serves the command berth job
 //	report.go, names.go    logs and counts attempts
 //	jobrow                 the format of a row, which is all that a State needs besides the interfaces

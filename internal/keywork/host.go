@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/berth/berth/internal/keywork/runner"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/internal/throttle"
 	"github.com/berth/berth/placement"
 )
@@ -45,6 +46,12 @@ type Kind struct {
 	MayHaveJobs bool
 	// Table is nil if no row of the kind can need an alarm, or if the rows cannot be listed.
 	Table Table
+	// Marks stores the kind's mark, even if the kind has no Table. It is nil for an application's own storage, which the
+	// host then compares only with that of the live members.
+	Marks sweep.Marks
+	// HasHiddenDeadlines indicates that only the activation of a key can tell whether its value has a deadline. The
+	// member must then call [Host.NoteAlarmMoved].
+	HasHiddenDeadlines bool
 }
 
 // Host does the stored work of one member. It is safe for concurrent use.
@@ -53,6 +60,9 @@ type Host struct {
 	config Config
 	runner *runner.Runner
 	tables tableCheck
+	lost   lostWrites
+
+	signals map[string]kindSignals // by kind; the map does not change
 
 	labels  map[string]string
 	sendErr error // why the member cannot send messages, or nil
@@ -68,6 +78,10 @@ type Host struct {
 func NewHost(member Member, config Config) *Host {
 	h := &Host{member: member, config: config, warnings: throttle.New[subject](warnInterval)}
 	h.chooseLabels()
+	h.signals = map[string]kindSignals{}
+	for name := range config.Kinds {
+		h.signals[name] = newKindSignals()
+	}
 	h.tables.done = make(chan struct{})
 	h.drainEnded, h.endDrain = context.WithCancel(context.Background())
 	h.runner = runner.NewRunner(runner.Config{Deliver: h.deliver, Observe: h.observe, TracerProvider: config.TracerProvider})

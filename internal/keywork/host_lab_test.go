@@ -36,11 +36,13 @@ type hostLab struct {
 	run, load, amend func(context.Context) error
 	ack              jobrow.Ack
 
-	mu      sync.Mutex
-	members []*apiv1.Member
-	listErr error
-	events  []string
-	log     strings.Builder
+	mu        sync.Mutex
+	members   []*apiv1.Member
+	listErr   error
+	table     *apiv1.KindTable // nil for servers without records
+	reportErr error
+	events    []string
+	log       strings.Builder
 }
 
 func runHostLab(t *testing.T, config Config, test func(l *hostLab)) {
@@ -117,6 +119,27 @@ func (l *hostLab) LiveMembers(context.Context) (members []*apiv1.Member, err err
 	l.locked(func() { members, err = slices.Clone(l.members), l.listErr })
 	return members, err
 }
+
+func (l *hostLab) KindTable(context.Context, string) (table *apiv1.KindTable, _ error) {
+	if l.locked(func() { table = l.table }); table == nil {
+		return nil, ErrNoRecords
+	}
+	return table, nil
+}
+
+func (l *hostLab) ReportTable(_ context.Context, report *apiv1.ReportKindTableRequest) (_ *apiv1.KindTable, err error) {
+	if l.locked(func() { err = l.reportErr }); err != nil {
+		return nil, err
+	}
+	if report.LostWrites {
+		l.record("report lost writes of " + report.Kind)
+	} else {
+		l.record("report table " + report.Id)
+	}
+	return &apiv1.KindTable{Id: report.Id}, nil
+}
+
+func (l *hostLab) VisitAlarms(context.Context, string, func(string, time.Time)) error { return nil }
 
 func (l *hostLab) WithRow(ctx context.Context, _ placement.Identity, _ placement.Epoch, work func(context.Context, Row) error) error {
 	return l.Hold(ctx, false, func(ctx context.Context) error { return work(ctx, l) })

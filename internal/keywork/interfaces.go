@@ -2,7 +2,9 @@ package keywork
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/berth/berth/internal/keywork/jobcalls"
 	"github.com/berth/berth/internal/keywork/jobrow"
@@ -23,12 +25,21 @@ type Member interface {
 	Incarnation() placement.Incarnation
 	// LiveMembers returns the live members of the cluster, including this one.
 	LiveMembers(ctx context.Context) ([]*apiv1.Member, error)
+	// KindTable returns the cluster's record of a kind's table, or [ErrNoRecords].
+	KindTable(ctx context.Context, kind string) (*apiv1.KindTable, error)
+	// ReportTable changes that record, and returns the result, or [ErrNoRecords].
+	ReportTable(ctx context.Context, report *apiv1.ReportKindTableRequest) (*apiv1.KindTable, error)
+	// VisitAlarms calls visit for each alarm of a kind.
+	VisitAlarms(ctx context.Context, kind string, visit func(key string, due time.Time)) error
 	// WithRow calls work while a key is active under an epoch. The call takes no turn, because a write of the row needs
 	// one. The context of work ends once the key begins to stop. The row is nil if the kind has no jobs.
 	WithRow(ctx context.Context, id placement.Identity, epoch placement.Epoch, work func(context.Context, Row) error) error
 	// IsGone reports whether an error of WithRow means that the member no longer has the activation.
 	IsGone(err error) bool
 }
+
+// ErrNoRecords indicates that the servers' version or the cluster's feature level has no records of tables.
+var ErrNoRecords = errors.New("the cluster keeps no records of tables")
 
 // Key is one activation of the member. Its methods may run concurrently.
 type Key interface {
@@ -65,7 +76,7 @@ type Table interface {
 	Headers(ctx context.Context, after string) (jobrow.HeaderPage, error)
 	// Header returns the JSON of one row's header, or "" if there is none.
 	Header(ctx context.Context, key string) (string, error)
-	// Scan reads a page like Headers, and returns the keys that need an alarm, with the function that wakes them.
+	// Scan reads a page like Headers, and returns the keys that may need an alarm, with the function that wakes them.
 	Scan(ctx context.Context, after string) (sweep.Page, error)
 }
 

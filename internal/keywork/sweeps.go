@@ -2,50 +2,111 @@ package keywork
 
 import (
 	"context"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/keywork/sweep"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
 
-// This file connects package sweep to the member and its tables.
+// This file decides when a member sweeps a kind, and connects package sweep to the member and its tables.
+//
+//	If                                                     The member
+//	the kind's mark shows a restore of berth               takes part in a full sweep
+//	no instance of the kind was running when it started    makes a quick sweep, as the database may have been restored
+//	it learns that the database has gone back in time      begins a full sweep, in place of any that is running
 
-// openPollInterval is how often the host checks whether a table has opened. A service behind the agent may open its
-// States at any time.
-const openPollInterval = time.Second
+const (
+	// openPollInterval is how often the host checks whether a table has opened. A service behind the agent may open its
+	// States at any time.
+	openPollInterval = time.Second
+	// restartInterval is how long a sweep for lost writes runs before further lost writes restart it. The reports of one
+	// failover can trickle in, and must not keep the sweep at its first pages.
+	restartInterval = 30 * time.Second
+	// expiryMargin is the time that the leader gets to remove a member whose lease has expired.
+	expiryMargin = 2 * time.Second
+)
 
-// SweepAfterRestore sweeps each kind that a restore of berth has left without alarms, unless another member does. It
-// returns once no kind needs a sweep, or ctx is done. Call it after [Host.CheckTables] has succeeded, because a sweep
-// writes its mark to the table.
-func (h *Host) SweepAfterRestore(ctx context.Context) {
-	var kinds sync.WaitGroup
-	for _, kind := range h.kindsWith(hasTable) {
-		kinds.Go(func() { h.sweepKindAfterRestore(ctx, kind) })
-	}
-	kinds.Wait()
-}
-
-func (h *Host) sweepKindAfterRestore(ctx context.Context, kind string) {
-	table := h.config.Kinds[kind].Table
+// sweepKind makes the automatic sweeps of a kind until ctx is done.
+func (h *Host) sweepKind(ctx context.Context, kind string) {
+	table, wentBack := h.config.Kinds[kind].Table, h.signals[kind].wentBack
 	for !table.IsOpen() {
 		if !ctxtime.Wait(ctx, openPollInterval) {
 			return
 		}
 	}
+	sweeper := h.newSweeper(kind, table)
+	atStart := func(ctx context.Context) {
+		if hasSwept := sweeper.Continue(ctx); !hasSwept && h.isFirstInstance(ctx, kind) {
+			sweeper.SweepQuickly(ctx)
+		}
+	}
+	runUntilSignal(ctx, wentBack, 0, atStart)
+	for ctx.Err() == nil {
+		runUntilSignal(ctx, wentBack, restartInterval, sweeper.SweepAgain)
+	}
+}
+
+// runUntilSignal starts work, and waits for the signal. It then cancels the work, but not before the work has had
+// minimum to finish.
+func runUntilSignal(ctx context.Context, s signal, minimum time.Duration, work func(context.Context)) {
+	working, cancel := context.WithCancel(ctx)
+	finished := make(chan struct{})
+	go func() {
+		defer close(finished)
+		work(working)
+	}()
+	select {
+	case <-finished:
+	case <-time.After(minimum):
+	}
+	s.wait(ctx)
+	cancel()
+	<-finished
+}
+
+func (h *Host) newSweeper(kind string, table Table) *sweep.Member {
 	log := h.config.Log()
-	sweeper := &sweep.Member{
+	return &sweep.Member{
 		Kind:        kind,
 		Cluster:     h.member.Cluster(),
 		Marks:       table,
 		Incarnation: h.member.Incarnation,
 		Available:   h.availableMembers,
-		SweepPage:   func(ctx context.Context, after string) (sweep.Result, error) { return sweepPage(ctx, table, after) },
-		Info:        log.Info,
-		Warn:        log.Warn,
+		Scan:        table.Scan,
+		Alarms: func(ctx context.Context, visit func(string, time.Time)) error {
+			return h.member.VisitAlarms(ctx, kind, visit)
+		},
+		Info: log.Info,
+		Warn: log.Warn,
 	}
-	sweeper.AfterRestore(ctx)
+}
+
+// isFirstInstance reports whether no older member of a kind is running. Of several members that start together, only the
+// oldest is the first. A member that was killed stays live until its lease expires, so the result can take that long.
+func (h *Host) isFirstInstance(ctx context.Context, kind string) bool {
+	older := h.olderMembers(ctx, kind)
+	if len(older) > 0 {
+		var leaseLeft time.Duration
+		for _, m := range older {
+			leaseLeft = max(leaseLeft, m.LeaseLeft.AsDuration())
+		}
+		ctxtime.Sleep(ctx, leaseLeft+expiryMargin)
+		older = h.olderMembers(ctx, kind)
+	}
+	return len(older) == 0 && ctx.Err() == nil
+}
+
+// olderMembers returns the live members of a kind that have joined before this one. It returns none if it cannot tell,
+// because a needless sweep is harmless.
+func (h *Host) olderMembers(ctx context.Context, kind string) []*apiv1.Member {
+	ctx, cancel := context.WithTimeout(ctx, sweep.CallTimeout)
+	defer cancel()
+	members, _ := h.member.LiveMembers(ctx)
+	self := uint64(h.member.Incarnation())
+	return slices.DeleteFunc(members, func(m *apiv1.Member) bool { return m.Incarnation >= self || !slices.Contains(m.Kinds, kind) })
 }
 
 // availableMembers implements [sweep.Member.Available].
@@ -57,9 +118,4 @@ func (h *Host) availableMembers(ctx context.Context) (available []placement.Inca
 		}
 	}
 	return available, err
-}
-
-// sweepPage sweeps the page of a table that follows a key, or the first page for "".
-func sweepPage(ctx context.Context, table Table, after string) (sweep.Result, error) {
-	return sweep.WakePage(ctx, func(ctx context.Context) (sweep.Page, error) { return table.Scan(ctx, after) })
 }

@@ -20,12 +20,14 @@ import (
 // Each member announces the ID of each kind's table in a label. The table of the oldest live member counts as the right
 // one, because a younger member may be about to fail this check itself. A member compares the labels only after it has
 // joined. So if two members start together, the later one is sure to see the earlier.
+//
+// A table that has passed this comparison is then checked against the records, which records.go describes.
 
 // TablePollInterval is the delay before a check of tables that has no final result lists the members again.
 const TablePollInterval = 250 * time.Millisecond
 
-// ErrOtherTable indicates that another member keeps a kind in a different table.
-var ErrOtherTable = errors.New("instances with different tables cannot serve one kind")
+// ErrOtherTable indicates that a table is not the one in which this cluster keeps a kind.
+var ErrOtherTable = errors.New("wrong table")
 
 // tableLabel returns the name of the label that has the ID of a kind's table.
 func tableLabel(kind string) string { return "berth.table." + kind }
@@ -42,8 +44,8 @@ type tableCheck struct {
 	accepted sync.Map      // by kind, the ID that has last passed a comparison
 }
 
-// CheckTables compares each [Kind.TableID] with the tables of the other members. Call it once, when the member has
-// joined. If it fails, the member must leave.
+// CheckTables compares each [Kind.TableID] with the tables of the other members, and with the records. Call it once, when
+// the member has joined. If it fails, the member must leave.
 func (h *Host) CheckTables(ctx context.Context) error {
 	ids := map[string]string{}
 	for _, name := range h.kindsWith(hasTableID) {
@@ -84,6 +86,10 @@ func (h *Host) awaitComparison(ctx context.Context, ids map[string]string) error
 	var cause error
 	for {
 		isFinal, err := h.compareTables(ctx, ids)
+		if err == nil {
+			err = h.acceptTables(ctx, ids)
+			isFinal = err == nil || errors.Is(err, ErrOtherTable)
+		}
 		if isFinal {
 			return err
 		}
@@ -113,15 +119,39 @@ func (h *Host) compareTables(ctx context.Context, ids map[string]string) (isFina
 			return m.Labels[label] != "" && !isOutdated
 		})
 		if i < 0 || members[i].Labels[label] == id {
-			h.tables.accepted.Store(kind, id)
 			continue
 		}
 		// A member that leaves first cordons itself. So a cordoned member may belong to an earlier deployment that
 		// this one replaces on purpose, and the result is open until that member has left.
 		oldest := members[i]
-		return !oldest.Cordoned, fmt.Errorf("%w: kind %s has another table here (ID %s) than on member %s (ID %s); "+
+		err := fmt.Errorf("%w: kind %s has another table here (ID %s) than on member %s (ID %s); "+
 			"give all processes the same database and table, or a full copy of them, or give each service its own kind",
 			ErrOtherTable, kind, id, oldest.Name, oldest.Labels[label])
+		if h.config.Kinds[kind].Marks != nil {
+			err = fmt.Errorf("%w; to change the table on purpose, stop the kind's other instances, and run: %s", err, acceptCommand(kind, id))
+		}
+		return !oldest.Cordoned, err
 	}
 	return true, nil
+}
+
+// acceptTables checks tables against the records, and remembers those that pass.
+func (h *Host) acceptTables(ctx context.Context, ids map[string]string) error {
+	// An operator who has moved a table with several kinds learns all commands from one start.
+	var refusals []error
+	for _, kind := range slices.Sorted(maps.Keys(ids)) {
+		var err error
+		if h.config.Kinds[kind].Marks != nil {
+			err = h.checkRecords(ctx, kind, ids[kind])
+		}
+		switch {
+		case errors.Is(err, ErrOtherTable):
+			refusals = append(refusals, err)
+		case err != nil:
+			return err
+		default:
+			h.tables.accepted.Store(kind, ids[kind])
+		}
+	}
+	return errors.Join(refusals...)
 }

@@ -118,14 +118,11 @@ func verifyUnfinishedSweeps(marks map[string]sweepMark) (err error) {
 	return err
 }
 
-// verifyFinishedSweeps returns an error unless the interrupted sweeps are complete, and no other sweep was
-// repeated.
+// verifyFinishedSweeps returns an error unless all sweeps are complete, and the marks still name their cluster.
 func verifyFinishedSweeps(frozen, marks map[string]sweepMark) (err error) {
 	for _, kind := range ledgerKinds {
 		got, want := marks[kind], frozen[kind]
-		if isSweepInterrupted[kind] {
-			want.Version, want.Value.Sweeper = got.Version, ""
-		}
+		want.Version, want.Value.Sweeper = got.Version, ""
 		if got != want {
 			err = errors.Join(err, fmt.Errorf("%s: got the mark %+v, want %+v", kind, got, want))
 		}

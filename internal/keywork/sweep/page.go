@@ -4,7 +4,7 @@
 // therefore leave work that nothing wakes. A sweep reads the table in pages, and has each key with such work
 // activated, because only a key's owner may set its alarm.
 //
-// This package has the pace of a sweep, and decides which member sweeps after a restore of berth. It knows no SQL
+// This package has the pace of a sweep, and decides which member sweeps, and which keys it wakes. It knows no SQL
 // and no member.
 package sweep
 
@@ -22,9 +22,9 @@ const CallTimeout = 30 * time.Second
 
 // Page is what a sweep has found in some adjacent rows of a kind.
 type Page struct {
-	Keys []string // those that have a job, a message or a deadline, or that cannot be read
-	Rows int      // that are not empty
-	Next string   // the last key of the page, or "" if no page follows
+	Needs []Need // of the rows that may have a job, a message or a deadline, or that cannot be read
+	Rows  int    // that are not empty
+	Next  string // the last key of the page, or "" if no page follows
 	// Wake has one of the keys activated, and returns nil once that key has its alarm.
 	Wake func(ctx context.Context, key string) error
 }
@@ -50,7 +50,11 @@ func WakePage(ctx context.Context, scan func(context.Context) (Page, error)) (Re
 		return Result{}, err
 	}
 
-	outcome := wakeEach(ctx, slices.Values(page.Keys), wakesMax, func(ctx context.Context, key string) error {
+	keys := make([]string, len(page.Needs))
+	for i, need := range page.Needs {
+		keys[i] = need.Key
+	}
+	outcome := wakeEach(ctx, slices.Values(keys), wakesMax, func(ctx context.Context, key string) error {
 		if err := page.Wake(ctx, key); err != nil {
 			return fmt.Errorf("key %q: %w", key, err)
 		}

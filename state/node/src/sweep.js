@@ -13,6 +13,9 @@ import { notStored } from "./error.js";
 import { readHeaders } from "./header_page.js";
 import { keyOf, NO_EPOCH } from "./owner.js";
 
+/** The time of a row that needs a load for another reason than stored work. */
+const UNTIMED = 0;
+
 /**
  * Returns how many keys were loaded. If a key fails, the sweep continues, and throws only at its end.
  *
@@ -25,7 +28,7 @@ export async function sweep(pages, release, load) {
   let failures = 0;
   let example;
   for await (const page of pages) {
-    const keys = page.filter((row) => needsLoad(row, release, true)).map(({ identity }) => keyOf(identity));
+    const keys = page.filter((row) => loadTime(row, release, true) !== NEVER).map(({ identity }) => keyOf(identity));
     if (keys.length === 0) continue;
     const reply = await load(keys);
     count += keys.length;
@@ -60,21 +63,30 @@ export function serveSweep(state, call) {
  */
 async function scan(state, after) {
   const { rows, next } = await state.table.page(state.kind, after);
-  const keys = rows.filter((row) => needsLoad(row, state, false)).map(({ identity }) => keyOf(identity));
-  return { keys, key: next, scanned: rows.length };
+  const keys = [];
+  const times = [];
+  for (const row of rows) {
+    const time = loadTime(row, state, false);
+    if (time === NEVER) continue;
+    keys.push(keyOf(row.identity));
+    times.push(time);
+  }
+  return { keys, times, key: next, scanned: rows.length };
 }
 
 /**
+ * Returns when a row needs a load: the time of its earliest work in Unix milliseconds, UNTIMED, or NEVER.
+ *
  * @param {{ identity: string, column: string }} row
  * @param {{ shape: Shape, alarm: Alarm | undefined }} release
  * @param {boolean} migrates whether a missing step is reason enough
  */
-function needsLoad({ identity, column }, { shape, alarm }, migrates) {
+function loadTime({ identity, column }, { shape, alarm }, migrates) {
   try {
     const { text, header, isMigrated } = shape.read({ identity, epoch: NO_EPOCH }, column);
-    if (header.entries.length > 0) return true;
-    return (migrates && isMigrated) || (alarm !== undefined && alarm.deadlineOf(text) !== NEVER);
+    if (migrates && isMigrated) return UNTIMED;
+    return Math.max(UNTIMED + 1, Math.min(header.earliest, alarm?.deadlineOf(text) ?? NEVER));
   } catch {
-    return true; // the load will fail too, and so report the row
+    return UNTIMED; // the load will fail too, and so report the row
   }
 }

@@ -22,6 +22,9 @@ from ._time import NEVER
 # The calls with which the agent reads the table, for its own sweep or for berth job.
 SWEEP_OPS = ("scan", "headers", "readMark", "writeMark")
 
+# The time of a row that needs a load for another reason than stored work.
+_UNTIMED = 0
+
 
 class Sweep:
     """One call of sweep. If a key fails, the sweep continues, and raises only at its end."""
@@ -45,7 +48,9 @@ class Sweep:
         """
         page = yield from read_page(self._kind.name, self._after or "")
         self._after = page.after
-        identities = [row[0] for row in page.rows if _needs_load(self._kind, *row, migrates=True)]
+        identities = [
+            row[0] for row in page.rows if _load_time(self._kind, *row, migrates=True) != NEVER
+        ]
         self._count += len(identities)
         if self._kind.is_in_memory or not identities:
             return identities
@@ -84,16 +89,25 @@ def _scan(kind: Kind[Any], after: str) -> Steps[Frame]:
     To migrate such a row would prevent a rollback, which the operator must decide.
     """
     page = yield from read_page(kind.name, f"{kind.name}/{after}")
-    keys = [_key_of(row[0]) for row in page.rows if _needs_load(kind, *row, migrates=False)]
-    return {"keys": keys, "key": _key_of(page.after or ""), "scanned": len(page.rows)}
+    times = {_key_of(row[0]): _load_time(kind, *row, migrates=False) for row in page.rows}
+    keys = [key for key, time in times.items() if time != NEVER]
+    return {
+        "keys": keys,
+        "times": [int(times[key]) for key in keys],
+        "key": _key_of(page.after or ""),
+        "scanned": len(page.rows),
+    }
 
 
-def _needs_load(kind: Kind[Any], identity: str, column: str, *, migrates: bool) -> bool:
+def _load_time(kind: Kind[Any], identity: str, column: str, *, migrates: bool) -> float:
+    """Returns the time of a row's earliest work in Unix milliseconds, _UNTIMED, or NEVER."""
     try:
         text, header, is_migrated = kind.shape.read(Owner(identity, 0), column)
-        return (migrates and is_migrated) or bool(header.texts) or kind.deadline_of(text) != NEVER
+        if migrates and is_migrated:
+            return _UNTIMED
+        return max(_UNTIMED + 1, min(header.earliest(), kind.deadline_of(text)))
     except Exception:
-        return True  # the load will fail too, and so report the row
+        return _UNTIMED  # the load will fail too, and so report the row
 
 
 def _key_of(identity: str) -> str:

@@ -44,7 +44,7 @@ var nodeJobMutants = []mutant{
 	{"jobs-step-failed-alarm", pg, "table.js", "header !== storedHeader", "false"},
 	{"jobs-list", pg, "list.js", "!sent)", "true)"},
 	{"jobs-list", pg, "list.js", "text !== null || pending.length > 0", "true"},
-	{"jobs-sweep", pg, "sweep.js", "header.entries.length > 0", "false"},
+	{"jobs-sweep", pg, "sweep.js", "header.earliest", "NEVER"},
 	{"jobs-visit", pg, "agent_calls.js", `undefined, "visit")`, `undefined, "begin")`},
 	{"jobs-in-memory", pg, "memory_runner.js", " && entry.at <= Date.now()", ""},
 

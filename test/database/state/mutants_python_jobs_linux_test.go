@@ -79,7 +79,7 @@ var pythonJobMutants = []mutant{
 	{"jobs-json-column", psycopg2, "_table.py", " and not shape.has_jobs", ""},
 	{"jobs-list", psycopg2, "_listed.py", `not entry.get("sent")`, "True"},
 	{"jobs-list", psycopg2, "_kind.py", "text is not None or jobs", "True"},
-	{"jobs-sweep", psycopg2, "_sweep.py", "bool(header.texts) or ", ""},
+	{"jobs-sweep", psycopg2, "_sweep.py", "header.earliest()", "NEVER"},
 	{"jobs-in-memory", psycopg2, "_due.py", `entry["at"] <= now and `, ""},
 	{"jobs-in-memory", psycopg2, "_due.py", "if delivery.error:", "if False:"},
 	{"jobs-of-other-class", psycopg2, "_handlers.py", "not is_async and _is_async(function)", "False"},

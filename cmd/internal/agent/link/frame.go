@@ -84,6 +84,7 @@ type Frame struct {
 	Error      string `json:"error,omitempty"`    // not empty if the call has failed
 
 	Scanned   int       `json:"scanned,omitempty"` // the number of rows with a value that OpScan has read
+	Times     []int64   `json:"times,omitempty"`   // for OpScan: when the earliest work of each key is due, or zero if its row is unreadable
 	Mark      sweep.Row `json:"mark,omitzero"`
 	IsWritten bool      `json:"isWritten,omitempty"` // the result of OpWriteMark
 

@@ -11,7 +11,8 @@ import (
 )
 
 // Rows reads the table of a kind through the State that has its deadline or jobs. It has all methods of [keywork.Table]
-// except Scan. They return [keywork.ErrNoState] if the service has no such State.
+// except Scan. They return [keywork.ErrNoState] if the service has no such State. Without one, any State of the kind
+// stores the mark.
 type Rows struct {
 	Server *Server
 	Kind   string
@@ -37,7 +38,15 @@ func (t Rows) WriteMark(ctx context.Context, name string, row sweep.Row) (isWrit
 // ScanPage returns the page that follows a key, or the first page. It also describes the State that has read the page.
 func (t Rows) ScanPage(ctx context.Context, after string) (sweep.Page, Hello, error) {
 	reply, state, err := t.call(ctx, Frame{Op: OpScan, Key: after})
-	return sweep.Page{Keys: reply.Keys, Rows: reply.Scanned, Next: reply.Key}, state, err
+	page := sweep.Page{Rows: reply.Scanned, Next: reply.Key}
+	for i, key := range reply.Keys {
+		need := sweep.Need{Key: key, At: sweep.SomeTime, IsUncertain: true} // berth-state 0.15.0 sends no times
+		if i < len(reply.Times) {
+			need.At, need.IsUncertain = reply.Times[i], reply.Times[i] == 0
+		}
+		page.Needs = append(page.Needs, need)
+	}
+	return page, state, err
 }
 
 // Headers implements [keywork.Table].
@@ -57,7 +66,11 @@ func (t Rows) Header(ctx context.Context, key string) (string, error) {
 }
 
 func (t Rows) call(ctx context.Context, call Frame) (reply Frame, state Hello, _ error) {
-	l, finish, err := t.Server.Use(ctx, t.wanted(), call.Op)
+	wanted := t.wanted()
+	if call.Op == OpReadMark || call.Op == OpWriteMark {
+		wanted.TakesAlarms = t.IsOpen()
+	}
+	l, finish, err := t.Server.Use(ctx, wanted, call.Op)
 	if errors.Is(err, ErrNoState) {
 		err = keywork.ErrNoState
 	}

@@ -33,12 +33,15 @@ type site struct {
 	broken      string // a key that fails
 	open, most  int    // concurrent wakes
 	isTableDown bool
+	needOf      func(key string) Need
+	alarms      map[string]time.Time
 }
 
 func runSite(t *testing.T, stored string, test func(s *site)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &site{t: t, row: Row{Value: stored}, wakes: map[string]int{}}
 		s.available, s.sweepers = map[placement.Incarnation]bool{}, map[placement.Incarnation]bool{}
+		s.needOf = func(key string) Need { return Need{Key: key, At: SomeTime} }
 		for i := range testKeys {
 			s.keys = append(s.keys, fmt.Sprintf("%04d", i))
 		}
@@ -75,7 +78,10 @@ func (s *site) scan(after string) (Page, error) {
 	}
 	start, _ := slices.BinarySearch(s.keys, after+"\x00")
 	keys := slices.Clone(s.keys[start:min(start+testPageRows, len(s.keys))])
-	page := Page{Keys: keys, Rows: len(keys)}
+	page := Page{Rows: len(keys)}
+	for _, key := range keys {
+		page.Needs = append(page.Needs, s.needOf(key))
+	}
 	if len(keys) == testPageRows {
 		page.Next = keys[len(keys)-1]
 	}
@@ -99,6 +105,10 @@ func (s *site) wake(ctx context.Context, by placement.Incarnation, key string) (
 
 // join starts a member of the cluster "new".
 func (s *site) join(generation uint16, index uint64) (self placement.Incarnation, kill func()) {
+	return s.joinAnd(generation, index, func(m *Member, ctx context.Context) { m.Continue(ctx) })
+}
+
+func (s *site) joinAnd(generation uint16, index uint64, run func(*Member, context.Context)) (self placement.Incarnation, kill func()) {
 	self = placement.Incarnation(placement.MakeEpoch(generation, index, 0))
 	s.locked(func() { s.available[self] = true })
 	m := &Member{
@@ -108,16 +118,20 @@ func (s *site) join(generation uint16, index uint64) (self placement.Incarnation
 			s.locked(func() { all = slices.Collect(maps.Keys(s.available)) })
 			return all, nil
 		},
-		SweepPage: func(ctx context.Context, after string) (Result, error) {
-			return WakePage(ctx, func(context.Context) (Page, error) {
-				page, err := s.scan(after)
-				page.Wake = func(ctx context.Context, key string) error { return s.wake(ctx, self, key) }
-				return page, err
-			})
+		Scan: func(_ context.Context, after string) (Page, error) {
+			page, err := s.scan(after)
+			page.Wake = func(ctx context.Context, key string) error { return s.wake(ctx, self, key) }
+			return page, err
+		},
+		Alarms: func(_ context.Context, visit func(string, time.Time)) error {
+			for key, due := range s.alarms {
+				visit(key, due)
+			}
+			return nil
 		},
 	}
 	ctx, cancel := context.WithTimeout(s.t.Context(), 24*time.Hour)
-	s.members.Go(func() { m.AfterRestore(ctx) })
+	s.members.Go(func() { run(m, ctx) })
 	return self, func() { cancel(); s.cordon(self) }
 }
 
@@ -137,7 +151,7 @@ func (s *site) wantFinished(wantKeys, wantSweepers int) (wakes int) {
 	return wakes
 }
 
-func TestAfterRestore_OneMemberSweepsIfNeeded(t *testing.T) {
+func TestContinue_OneMemberSweepsIfNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		stored     string
 		generation uint16
@@ -145,7 +159,6 @@ func TestAfterRestore_OneMemberSweepsIfNeeded(t *testing.T) {
 	}{
 		"the same cluster":             {`{"cluster":"new"}`, 1, 0},
 		"a restore":                    {`{"cluster":"old"}`, 1, 1},
-		"a copy in a new cluster":      {`{"cluster":"old"}`, 0, 0},
 		"a restore during a sweep":     {mark{Cluster: "old", Sweeper: 7, After: []byte("1000")}.String(), 1, 1},
 		"an upgrade":                   {`{}`, 0, 0},
 		"an upgrade after a restore":   {``, 1, 1},
@@ -164,7 +177,7 @@ func TestAfterRestore_OneMemberSweepsIfNeeded(t *testing.T) {
 	}
 }
 
-func TestAfterRestore_Pace(t *testing.T) {
+func TestContinue_Pace(t *testing.T) {
 	runSite(t, `{"cluster":"old"}`, func(s *site) {
 		began := time.Now()
 		s.join(1, 1)
@@ -175,7 +188,7 @@ func TestAfterRestore_Pace(t *testing.T) {
 	})
 }
 
-func TestAfterRestore_AnotherMemberContinues(t *testing.T) {
+func TestContinue_AnotherMemberContinues(t *testing.T) {
 	for _, fate := range []string{"dies", "is cordoned"} {
 		t.Run(fate, func(t *testing.T) {
 			runSite(t, `{"cluster":"old"}`, func(s *site) {
@@ -195,7 +208,7 @@ func TestAfterRestore_AnotherMemberContinues(t *testing.T) {
 	}
 }
 
-func TestAfterRestore_OutlastsOutage(t *testing.T) {
+func TestContinue_OutlastsOutage(t *testing.T) {
 	runSite(t, `{"cluster":"old"}`, func(s *site) {
 		s.join(1, 1)
 		time.Sleep(10 * time.Second)
@@ -206,7 +219,7 @@ func TestAfterRestore_OutlastsOutage(t *testing.T) {
 	})
 }
 
-func TestAfterRestore_RetriesFailedKey(t *testing.T) {
+func TestContinue_RetriesFailedKey(t *testing.T) {
 	for _, sweepers := range []int{1, 2} {
 		runSite(t, `{"cluster":"old"}`, func(s *site) {
 			s.broken = "0100"
@@ -232,7 +245,7 @@ func TestAfterRestore_RetriesFailedKey(t *testing.T) {
 	}
 }
 
-func TestAfterRestore_NextSweeperRepeatsFailedKey(t *testing.T) {
+func TestContinue_NextSweeperRepeatsFailedKey(t *testing.T) {
 	runSite(t, `{"cluster":"old"}`, func(s *site) {
 		s.broken = "0100"
 		_, kill := s.join(1, 1)
@@ -244,7 +257,7 @@ func TestAfterRestore_NextSweeperRepeatsFailedKey(t *testing.T) {
 	})
 }
 
-func TestAfterRestore_CordonedMemberStops(t *testing.T) {
+func TestContinue_CordonedMemberStops(t *testing.T) {
 	runSite(t, `{"cluster":"old"}`, func(s *site) {
 		first, _ := s.join(1, 1)
 		time.Sleep(checkInterval)
@@ -258,6 +271,71 @@ func TestAfterRestore_CordonedMemberStops(t *testing.T) {
 			s.t.Errorf("a cordoned member has woken %d further keys, want none", after-before)
 		}
 		s.join(1, 2)
+		s.wantFinished(testKeys, 2)
+	})
+}
+
+func TestSweep_LeavesCopyAlone(t *testing.T) {
+	for _, run := range []func(*Member, context.Context){(*Member).SweepQuickly, (*Member).SweepAgain} {
+		runSite(t, `{"cluster":"old"}`, func(s *site) {
+			s.joinAnd(0, 1, run)
+			s.members.Wait()
+			if s.row.Version != 0 || len(s.wakes) > 0 {
+				s.t.Errorf("got the mark %v and %d woken keys, want neither a write nor a wake", s.row, len(s.wakes))
+			}
+		})
+	}
+}
+
+func TestSweep_WakesOnlyKeysWithoutTheirAlarms(t *testing.T) {
+	for want, run := range map[string]func(*Member, context.Context){
+		"[later none untimed-none]":                        (*Member).SweepQuickly,
+		"[hidden later none untimed-covered untimed-none]": (*Member).SweepAgain,
+	} {
+		runSite(t, `{"cluster":"new"}`, func(s *site) {
+			now := time.Now()
+			at := now.Add(time.Hour)
+			needs := map[string]Need{
+				"covered": {At: at.UnixMilli()}, "later": {At: at.UnixMilli()}, "none": {At: at.UnixMilli()},
+				"overdue": {At: now.Add(-time.Hour).UnixMilli()}, "hidden": {IsUncertain: true},
+				"untimed-covered": {At: SomeTime, IsUncertain: true}, "untimed-none": {At: SomeTime, IsUncertain: true},
+			}
+			s.alarms = map[string]time.Time{"covered": at, "later": at.Add(time.Millisecond), "overdue": now.Add(time.Second), "untimed-covered": at}
+			s.keys = slices.Sorted(maps.Keys(needs))
+			s.needOf = func(key string) Need { return Need{key, needs[key].At, needs[key].IsUncertain} }
+			s.joinAnd(0, 1, run)
+			s.members.Wait()
+			if got := fmt.Sprint(slices.Sorted(maps.Keys(s.wakes))); got != want {
+				s.t.Errorf("got the woken keys %s, want %s", got, want)
+			}
+		})
+	}
+}
+
+// The loss may include writes of the mark, so that the new sweeper's write has a version that the old one knows.
+func TestSweepAgain_DiscardsEarlierProgress(t *testing.T) {
+	for lostWrites := range int64(3) {
+		runSite(t, `{"cluster":"old"}`, func(s *site) {
+			s.join(1, 1)
+			time.Sleep(4*checkInterval + time.Second)
+			s.locked(func() {
+				s.row.Version -= lostWrites
+				clear(s.wakes)
+			})
+			s.joinAnd(1, 2, (*Member).SweepAgain)
+			s.wantFinished(testKeys, 2)
+		})
+	}
+}
+
+func TestSweepQuickly_BeginsAgainAfterStop(t *testing.T) {
+	runSite(t, `{"cluster":"new"}`, func(s *site) {
+		_, kill := s.joinAnd(0, 1, (*Member).SweepQuickly)
+		time.Sleep(4 * checkInterval)
+		kill()
+		s.members.Wait()
+		clear(s.wakes)
+		s.join(0, 2)
 		s.wantFinished(testKeys, 2)
 	})
 }
