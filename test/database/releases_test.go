@@ -119,7 +119,7 @@ func testTables(t *testing.T, site *site) {
 // manualBlock returns the code block of docs/database.md that begins with a text.
 func manualBlock(t *testing.T, beginning string) string {
 	t.Helper()
-	_, rest, found := strings.Cut(text("../../docs/database.md"), "\n"+beginning)
+	_, rest, found := strings.Cut(text("../../docs/database.md")+text("../../docs/restore-database.md"), "\n"+beginning)
 	if !found {
 		t.Fatalf("the manual has no block that begins with %q", beginning)
 	}

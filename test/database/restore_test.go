@@ -18,7 +18,7 @@ import (
 	"github.com/berth/berth/lookupclient/sqlstate"
 )
 
-// These tests follow the recipes of docs/database.md, with the real berth, psql and pg_dump.
+// These tests follow the recipes of docs/restore-database.md, with the real berth, psql and pg_dump.
 
 // hold is a value with a deadline.
 type hold struct {

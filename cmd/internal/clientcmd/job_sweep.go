@@ -26,7 +26,7 @@ type jobSweepCmd struct {
 
 func jobSweepCommand(a *cli.App) *cobra.Command {
 	s := &jobSweepCmd{App: a}
-	c := cli.NewCommand("sweep KIND", "Set the alarms of a kind's jobs again, after a restore of its database", cobra.ExactArgs(1),
+	c := cli.NewCommand("sweep KIND", "Set the alarms of a kind's jobs again", cobra.ExactArgs(1),
 		func(ctx context.Context, args []string) error {
 			if err := placement.ValidateKind(args[0]); err != nil {
 				return cli.Usagef("%v", err)
@@ -40,8 +40,8 @@ func jobSweepCommand(a *cli.App) *cobra.Command {
 			})
 		})
 	c.Long = `Wake each key of a kind that has a job, a message or a deadline, so that its owner sets its alarm
-again. Run it after a restore of the service's database: the restored rows can have jobs whose alarms
-have ended. After a restore of berth, the members sweep by themselves.
+again. Run it if you have inserted rows while the service was running. After a restore of berth or of
+the service's database, the members sweep by themselves.
 
 A member reads the kind's whole table, at a pace that leaves room for requests. If a key fails, the
 sweep continues with the others. The command is safe to repeat.`

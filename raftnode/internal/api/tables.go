@@ -12,15 +12,19 @@ import (
 
 // This file has the calls of the service Kinds that concern the database table of a kind.
 
-// GetKindTable returns the record of a kind's table. It needs no feature level: a new cluster reaches its level only a
-// moment after its first members can join, and those must already learn that the cluster refuses a foreign table.
+// GetKindTable returns the record of a kind's table. It needs no feature level, because a member must refuse the table of
+// another cluster even if this cluster still waits for one of its first servers.
 func (s *kindService) GetKindTable(ctx context.Context, req *apiv1.GetKindTableRequest) (*apiv1.KindTable, error) {
 	if err := placement.ValidateKind(req.Kind); err != nil {
 		return nil, apimsg.Invalid("%v", err)
 	}
-	_, v, err := s.LeaderView(ctx)
+	t, v, err := s.LeaderView(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if v.Cluster.FeatureLevel < fsm.TableLevel { // a new cluster gets its level a moment after its first election
+		t.AwaitRegistrations(ctx, fsm.TableLevel)
+		v = t.Group.View()
 	}
 	return s.tableMessage(v, req.Kind), nil
 }
