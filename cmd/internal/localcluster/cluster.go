@@ -178,9 +178,9 @@ func (c *Config) assignCommands(s *State) error {
 	for _, x := range s.Servers {
 		raft = append(raft, x.Raft)
 	}
-	sharedFlags := []string{"--development"} // for both servers and members
+	var sharedFlags []string // for both servers and members
 	if c.OTLP != "" {
-		sharedFlags = append(sharedFlags, "--otlp-endpoint", c.OTLP)
+		sharedFlags = []string{"--otlp-endpoint", c.OTLP}
 	}
 	for i := range s.Servers {
 		x := &s.Servers[i]
@@ -193,7 +193,7 @@ func (c *Config) assignCommands(s *State) error {
 			Join:    raft,
 			Expect:  len(s.Servers),
 		}
-		x.Args = append([]string{berth}, serve.Args(sharedFlags...)...)
+		x.Args = slices.Concat([]string{berth}, serve.Args(sharedFlags...), []string{"--development"})
 	}
 	s.Kinds, s.Hosts = c.Kinds, nil
 	for i := range c.Hosts {

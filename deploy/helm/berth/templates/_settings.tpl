@@ -6,7 +6,7 @@ tls-cert tls-key tls-ca tls-crl require-roles grant
 
 {{/* The flags of berth serve that config may set. */}}
 {{- define "berth.configKeys" -}}
-activation-timeout allowed-hosts history-mib join-cluster log-format log-level max-alarms max-backup-age max-connections
+activation-timeout allowed-hosts development history-mib join-cluster log-format log-level max-alarms max-backup-age max-connections
 max-placements member-ttl otlp-endpoint output pprof read-lease read-leases snapshot-entries timing until-eof
 {{- end -}}
 
