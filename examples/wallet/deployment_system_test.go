@@ -45,7 +45,7 @@ func startDeployment(t *testing.T) *deployment {
 	variables := []string{
 		"BERTH_SERVER=" + d.Servers[0],
 		"BERTH_TLS_CERT=certs/wallet.crt", "BERTH_TLS_KEY=certs/wallet.key", "BERTH_TLS_CA=certs/ca.crt",
-		"DATABASE_URL=" + d.database, "WALLET_SECRET=" + secret, "RUN_DIR=" + runDir,
+		"DATABASE_URL=" + d.database, "WALLET_SECRET=" + secret, "BERTH_RUN_DIR=" + runDir,
 	}
 	reaper := d.Berth("reaper", "member", "reap", runDir)
 	reaper.Cmd.Env = append(reaper.Cmd.Env, variables...)
@@ -59,7 +59,7 @@ func startDeployment(t *testing.T) *deployment {
 		p.Process = d.Command(fmt.Sprint("w", i+1), d.Path("wallet"))
 		p.Cmd.Env = append(p.Cmd.Env, variables...)
 		wildcard := fmt.Sprint(":", port.First) // on loopback, a service has no ShutdownDelay
-		p.Cmd.Env = append(p.Cmd.Env, "LISTEN="+wildcard, "PEER_LISTEN="+p.peerListen, "ADMIN_LISTEN="+p.Admin)
+		p.Cmd.Env = append(p.Cmd.Env, "BERTH_LISTEN="+wildcard, "BERTH_PEER_LISTEN="+p.peerListen, "BERTH_ADMIN_LISTEN="+p.Admin)
 		p.Start()
 		d.processes = append(d.processes, p)
 	}

@@ -4,7 +4,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -15,7 +14,6 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/prommetrics"
 	"github.com/berth/berth/lookupclient/service"
 	"github.com/berth/berth/lookupclient/sqlstate"
 )
@@ -41,7 +39,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.Run(ctx) // it takes the servers and the TLS files from BERTH_ variables
+	return s.Run(ctx) // it takes its addresses, the servers and the TLS files from BERTH_ variables
 }
 
 // newService returns the service, which a test can run too.
@@ -50,19 +48,11 @@ func newService(ctx context.Context, db *sql.DB, secret string) (*service.Servic
 	if err != nil {
 		return nil, err
 	}
-	s := &service.Service{
-		Listen:      cmp.Or(os.Getenv("LISTEN"), ":8080"),
-		PeerListen:  cmp.Or(os.Getenv("PEER_LISTEN"), ":8081"),
-		AdminListen: cmp.Or(os.Getenv("ADMIN_LISTEN"), ":8082"),
-		MaxInFlight: 1000,
-		Metrics:     prommetrics.New(),
-	}
-	s.Member.RunDir = os.Getenv("RUN_DIR")
-
 	b, err := openBank(ctx, db, wallets)
 	if err != nil {
 		return nil, err
 	}
+	s := &service.Service{}
 	s.Host("wallet", wallets.Kind(lookupclient.Kind{}))
 	s.Handle("GET /wallets/{key}/balance", "wallet", b.serveBalance)
 	s.Handle("POST /wallets/{key}/payments", "wallet", b.servePayment)

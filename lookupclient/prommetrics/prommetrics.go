@@ -1,11 +1,10 @@
-// Package prommetrics serves the metrics of a client and its members to Prometheus:
+// Package prommetrics serves the metrics of a client and its members to Prometheus. A service.Service
+// with an AdminListen does that by default.
 //
-//	s := service.Service{AdminListen: ":8082", Metrics: prommetrics.New()}
-//
-// Without package service, pass the value as Config.MeterProvider, and serve it on any route. A name
+// Without package service, pass the result of [New] as Config.MeterProvider, and serve it on any route. A name
 // such as berth.client.call.duration becomes berth_client_call_duration_seconds.
 //
-// It is a separate package, so that other programs link neither Prometheus's client nor the
+// It is a separate package, so that programs without a Service link neither Prometheus's client nor the
 // OpenTelemetry SDK.
 package prommetrics
 

@@ -100,6 +100,12 @@ func (h *splitHandlers) servePublic(w http.ResponseWriter, req *http.Request) {
 
 // servePeer serves a request at PeerListen.
 func (h *splitHandlers) servePeer(w http.ResponseWriter, req *http.Request) {
+	// Every router sends the header. A load balancer does not, and here its users could reach the peer routes.
+	if h.trust == nil && req.Header[headerRoute] == nil {
+		const text = "berth: this port is PeerListen, for the other instances; point your load balancer at Listen"
+		http.Error(w, text, http.StatusMisdirectedRequest)
+		return
+	}
 	to, err := routing.Parse(req.Header[headerRoute])
 	if h.isPeerRoute(req) {
 		h.serveCall(w, req, to)

@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-func TestImports_NoMetricsLibraryOrServer(t *testing.T) {
+func TestImports_NoServerOrTests(t *testing.T) {
 	imports, err := exec.Command("go", "list", "-deps", ".").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, heavy := range []string{"prometheus", "go.opentelemetry.io/otel/sdk", "hashicorp", "\ntesting\n"} {
+	for _, heavy := range []string{"hashicorp", "\ntesting\n"} {
 		if strings.Contains(string(imports), heavy) {
 			t.Errorf("every service links %q", heavy)
 		}

@@ -20,6 +20,9 @@ func (privateService) For(s *Service) privateService { return privateService{s} 
 // Validate returns the reason why [Service.Run] would reject the settings, or nil.
 func (p privateService) Validate() error { return p.s.validate() }
 
+// IgnoreEnvironment keeps [Service.Run] from taking addresses and the run directory from variables.
+func (p privateService) IgnoreEnvironment() { p.s.ignoresEnvironment = true }
+
 // RunOn is like [Service.Run], but uses the given network and handles no signals, so that it works in virtual
 // time. It does not validate the settings.
 func (p privateService) RunOn(running context.Context, stopRunning context.CancelFunc, network servicenet.Network) error {

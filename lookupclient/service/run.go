@@ -38,18 +38,27 @@ func (s *Service) Run(ctx context.Context) error {
 	if s.started.Swap(true) {
 		return fmt.Errorf("%w: a Service can run only once", lookupclient.ErrInvalid)
 	}
+	var env environment
+	if !s.ignoresEnvironment {
+		env.fillService(s)
+	}
 	if err := s.validate(); err != nil {
-		return fmt.Errorf("%w: %w", lookupclient.ErrInvalid, err)
+		return env.explain(fmt.Errorf("%w: %w", lookupclient.ErrInvalid, err))
 	}
 	running, stopRunning := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stopRunning()
 	context.AfterFunc(running, stopRunning) // a second signal then has its default effect
-	return s.runUntil(running, stopRunning)
+	err := s.runUntil(running, stopRunning)
+	if errors.Is(err, lookupclient.ErrInvalid) {
+		return env.explain(err)
+	}
+	return err
 }
 
 // runUntil is Run without signals, for valid settings.
 func (s *Service) runUntil(running context.Context, stopRunning context.CancelFunc) error {
-	client, config, err := s.openClient()
+	metrics := s.metrics()
+	client, config, err := s.openClient(metrics)
 	if err != nil {
 		return fmt.Errorf("%w: %w", lookupclient.ErrInvalid, err)
 	}
@@ -69,7 +78,7 @@ func (s *Service) runUntil(running context.Context, stopRunning context.CancelFu
 	}
 	health := &health{running: running}
 	if ports.admin != nil {
-		ports.serve(ports.admin, adminHandler(health, s.Metrics)) // a probe must not wait for the join
+		ports.serve(ports.admin, adminHandler(health, metrics)) // a probe must not wait for the join
 	}
 
 	memberConfig := s.Member

@@ -18,6 +18,7 @@ import (
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/peertls"
+	"github.com/berth/berth/lookupclient/prommetrics"
 	"github.com/berth/berth/placement"
 )
 
@@ -25,6 +26,8 @@ const (
 	listenDefault    = "127.0.0.1:8080"
 	cacheDefault     = 100_000
 	shutdownDelayMax = time.Hour
+	// inFlightDefault is the agent's limit on connections. That many waiting requests take about 700 MB.
+	inFlightDefault = 10_000
 )
 
 // validate returns an error that names each invalid field and route.
@@ -41,10 +44,10 @@ func (s *Service) validate() error {
 		}
 	}
 	if len(s.peerRoutes) > 0 && s.PeerListen == "" {
-		invalid("HandlePeer needs PeerListen")
+		invalid("HandlePeer needs PeerListen, or $BERTH_PEER_LISTEN")
 	}
 	if s.OnArrival != nil && s.PeerListen == "" {
-		invalid("OnArrival needs PeerListen")
+		invalid("OnArrival needs PeerListen, or $BERTH_PEER_LISTEN")
 	}
 	if s.ShutdownDelay < lookupclient.Never || s.ShutdownDelay > shutdownDelayMax {
 		invalid("invalid ShutdownDelay %v: must be Never, or between 0 and %v", s.ShutdownDelay, shutdownDelayMax)
@@ -69,51 +72,27 @@ func (s *Service) validate() error {
 
 func (s *Service) servesHTTPS() bool { return s.Server != nil && s.Server.TLSConfig != nil }
 
-// openClient opens the client with the defaults of [Service.Client], and returns those settings too.
-func (s *Service) openClient() (*lookupclient.Client, lookupclient.Config, error) {
+// metrics returns [Service.Metrics] or its default, which may be nil.
+func (s *Service) metrics() Metrics {
+	if s.Metrics == nil && s.AdminListen != "" && s.Client.MeterProvider == nil {
+		return prommetrics.New()
+	}
+	return s.Metrics
+}
+
+// openClient opens the client with the defaults of [Service.Client], and returns those settings too. metrics may
+// be nil.
+func (s *Service) openClient(metrics Metrics) (*lookupclient.Client, lookupclient.Config, error) {
 	c := s.Client
 	c.Cache = cmp.Or(c.Cache, cacheDefault)
 	c.Logger = cmp.Or(c.Logger, slog.Default())
-	if s.Metrics != nil {
-		c.MeterProvider = s.Metrics
+	if metrics != nil {
+		c.MeterProvider = metrics
 	}
-	variables := applyEnvironment(&c)
+	var env environment
+	env.fillClient(&c)
 	client, err := lookupclient.Open(c)
-	if err != nil && len(variables) > 0 {
-		err = fmt.Errorf("%w (the environment sets %s)", err, strings.Join(variables, ", "))
-	}
-	return client, c, err
-}
-
-// applyEnvironment takes the servers and their TLS files from the variables that berth's commands
-// read, and returns the names of those that it has used. A program that names its own servers may
-// share its environment with a client of another cluster, so it gets no files either.
-func applyEnvironment(c *lookupclient.Config) (used []string) {
-	read := func(name string) string {
-		value := os.Getenv(name)
-		if value != "" {
-			used = append(used, name)
-		}
-		return value
-	}
-	if len(c.Servers) > 0 {
-		return nil
-	}
-	servers := read("BERTH_SERVER")
-	if servers == "" {
-		return nil
-	}
-	c.Servers = strings.Split(servers, ",")
-	if usesTLS(*c) {
-		return used
-	}
-	c.TLS.Cert = read("BERTH_TLS_CERT")
-	c.TLS.Key = read("BERTH_TLS_KEY")
-	c.TLS.CA = read("BERTH_TLS_CA")
-	if c.CRLFile == "" {
-		c.CRLFile = read("BERTH_TLS_CRL")
-	}
-	return used
+	return client, c, env.explain(err)
 }
 
 // openTrust returns [Service.Trust] or its default, which is nil without TLS.
@@ -162,7 +141,7 @@ func (s *Service) checkPeerTLS(client lookupclient.Config, trust *peertls.Trust,
 		return nil
 	}
 	return fmt.Errorf("the cluster has TLS, but the other processes would forward requests to %s over plain HTTP: "+
-		"set PeerListen, and restart all processes together; or set AllowPlainPeers, if a service mesh or the like "+
+		"set PeerListen or $BERTH_PEER_LISTEN, and restart all processes together; or set AllowPlainPeers, if a service mesh or the like "+
 		"encrypts that traffic, or to run beside processes that lack PeerListen", address)
 }
 

@@ -50,8 +50,6 @@ func run(ctx context.Context) error {
 	}
 	s.Member.Name = placement.MemberID(os.Getenv("NAME"))
 	s.Listen = os.Getenv("LISTEN")
-	s.PeerListen = os.Getenv("PEER_LISTEN")
-	s.AdminListen = os.Getenv("ADMIN_LISTEN")
 	return s.Run(ctx)
 }
 

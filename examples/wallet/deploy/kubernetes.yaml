@@ -17,7 +17,11 @@ spec:
           envFrom:
             - configMapRef: {name: wallet-berth}
             - secretRef: {name: wallet} # DATABASE_URL and WALLET_SECRET
-          env: [{name: RUN_DIR, value: /run/members}]
+          env:
+            - {name: BERTH_LISTEN, value: ":8080"}
+            - {name: BERTH_PEER_LISTEN, value: ":8081"}
+            - {name: BERTH_ADMIN_LISTEN, value: ":8082"}
+            - {name: BERTH_RUN_DIR, value: /run/members}
           ports: [{name: http, containerPort: 8080}, {name: admin, containerPort: 8082}]
           readinessProbe: {httpGet: {path: /readyz, port: admin}, periodSeconds: 2, timeoutSeconds: 2}
           livenessProbe: {httpGet: {path: /livez, port: admin}, timeoutSeconds: 5, failureThreshold: 6}

@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/lookupclient/service"
@@ -106,6 +107,7 @@ func adaptSettings(t testing.TB, cluster *lookuptest.Cluster, name string, s *se
 	s.Member.Name = placement.MemberID(name)
 	s.Member.Address = ""
 	s.Member.RunDir = ""
+	private.Of(s).IgnoreEnvironment()
 
 	config := cluster.Config(name)
 	s.Client.Servers = config.Servers

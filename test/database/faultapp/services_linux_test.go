@@ -68,7 +68,7 @@ func wallet(r *rig, _ string) []string {
 	return []string{
 		"--write", `POST /wallets/{key}/payments {"to":"bob{run}","amount":1}`, "--header", "Idempotency-Key: {value}",
 		"--read", "GET /wallets/{key}/balance", "--count", `"sent":(\d+)`, "--prepare", logIn, "--database", r.postgres,
-		"--", "env", "LISTEN={listen}", "PEER_LISTEN=127.0.0.1:{port2}", "ADMIN_LISTEN=127.0.0.1:{port3}",
+		"--", "env", "BERTH_LISTEN={listen}", "BERTH_PEER_LISTEN=127.0.0.1:{port2}", "BERTH_ADMIN_LISTEN=127.0.0.1:{port3}",
 		"WALLET_SECRET=wallets", "DATABASE_URL=" + r.postgresURL(), r.build("examples/wallet"),
 	}
 }

@@ -91,7 +91,9 @@ func TestHandlePeer_AcceptsCalls(t *testing.T) {
 	}
 
 	servicetest.Start(t, cluster, "second", second)
-	want(t, get(nil, "http://"+second.PeerListen+"/carts/1/refund"), "200 first refunds")
+	resp := must(second.Router().Do(firstCart, must(http.NewRequest("GET", "/carts/1/refund", nil))))
+	defer resp.Body.Close()
+	want(t, string(must(io.ReadAll(resp.Body))), "first refunds")
 }
 
 func TestMiddleware_ArrivalAndAddress(t *testing.T) {

@@ -74,7 +74,7 @@ func TestIdle_PeerPortOutlastsForwarder(t *testing.T) {
 				responses := bufio.NewReader(conn)
 				for _, pause := range []time.Duration{httpproxy.UnusedMax, x.idle} {
 					time.Sleep(pause + roundTrip)
-					fmt.Fprint(conn, "POST /notes/1 HTTP/1.1\r\nHost: owner\r\nContent-Length: 3\r\n\r\n")
+					fmt.Fprint(conn, "POST /notes/1 HTTP/1.1\r\nHost: owner\r\nBerth-Route: note/1;epoch=1\r\nContent-Length: 3\r\n\r\n")
 					time.Sleep(time.Millisecond) // so that the body needs a read of its own
 					fmt.Fprint(conn, "tea")
 					resp, err := http.ReadResponse(responses, nil)
