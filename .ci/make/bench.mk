@@ -11,7 +11,7 @@ bench-agent: ## Benchmarks: compare berth agent with its last release, Go's reve
 	$(GO) test -tags system -run '^$$' -bench 'Agent_(IdleSockets|BusyEventLoop)' -benchtime 1x ./test/agent
 
 bench-app: databases ## Benchmarks: compare an application on berth with stateless services and the last release, also through deployments and overload: about 50 minutes, root, Linux
-	$(GO) -C $(DRIVERS) test -run '^$$' -bench App -benchtime 9x -timeout 1h ./bench
+	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'App|Change' -benchtime 9x -timeout 1h ./bench
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'Events|Rollout' -benchtime 1x -timeout 1h ./bench
 
 bench-burst: statetools ## Benchmarks: measure how services in Go, Express and FastAPI recover from a burst: about 20 minutes, root, Linux; ARGS passes flags

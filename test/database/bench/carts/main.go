@@ -2,8 +2,8 @@
 //
 //	carts [FLAG]... VARIANT ADDRESS DATABASE [SERVER]...
 //
-// Each variant serves POST and GET at /KEY?ITEMS, and responds with the cart's count. The program
-// also builds against the last release.
+// Each variant serves POST and GET at /KEY?ITEMS, and responds with the cart's count, unless its comment
+// says otherwise. The program also builds against the last release.
 package main
 
 import (
@@ -48,6 +48,8 @@ var variants = map[string]func(process) error{
 	"one-statement": func(p process) error { return serveStateless(p, readCount, updateCount) },
 	"update":        serveUpdate,
 	"batch":         serveBatch,
+	"change":        func(p process) error { return serveChange(p, false) },
+	"get-change":    func(p process) error { return serveChange(p, true) },
 	"once":          serveOnce,
 	"hints":         serveWithHints,
 	"memory":        serveFromMemory,
