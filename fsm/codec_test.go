@@ -92,6 +92,8 @@ func message(c Command) *commandpb.Command {
 		m.Body = &commandpb.Command_SetServerSettings{SetServerSettings: &commandpb.SetServerSettings{Settings: b.Settings}}
 	case *ReportTable:
 		m.Body = &commandpb.Command_ReportTable{ReportTable: &commandpb.ReportTable{Kind: b.Kind, Id: b.ID, Stamp: b.Stamp, LostWritesMs: b.LostWritesAt}}
+	case *SetDefaultStrategy:
+		m.Body = &commandpb.Command_SetDefaultStrategy{SetDefaultStrategy: &commandpb.SetDefaultStrategy{Strategy: b.Strategy}}
 	case *AcceptTable:
 		m.Body = &commandpb.Command_AcceptTable{AcceptTable: &commandpb.AcceptTable{Kind: b.Kind, Id: b.ID}}
 	case *Cordon:
@@ -198,6 +200,7 @@ func TestEncode_IsProtobuf(t *testing.T) {
 	commands = append(commands, Command{Body: &SetKind{Kind: "cart", Settings: placement.KindSettings{RebalanceBy: placement.RebalanceByRequests}}})
 	commands = append(commands, Command{Body: &SetServerSettings{"timing=wan"}})
 	commands = append(commands, Command{Body: &ReportTable{"cart", "7", 1, 2}}, Command{Body: &AcceptTable{"cart", "7"}})
+	commands = append(commands, Command{Body: &SetDefaultStrategy{"balanced"}})
 	owner := AlarmOwner{cart1, 7, 8}
 	commands = append(commands, Command{Body: &SetAlarm{owner, 1, 2}}, Command{Body: &EndAlarm{owner, 3, 4}}, Command{Body: &ClearAlarm{cart1}})
 	commands = append(commands, Command{Body: &Place{Identity: cart1}, Displaced: true}, Command{Body: &Place{Identity: cart1, On: 9}})

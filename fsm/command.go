@@ -57,7 +57,7 @@ type Command struct {
 // [Fail], [Release], [Evict], [RegisterServer], [RemoveServer], [SetKind], [Block], [Unblock],
 // [SetFeatureLevel], [Move], [LowerLeases], [OpenSession], [CloseSession], [ExpireSession],
 // [SetRebalancer], [SetServerSettings], [SetHealth], [Cordon], [AwaitMembers], [AcquireLock], [ReleaseLock], [BreakLock],
-// [EndLockDelay], [SetAlarm], [EndAlarm], [ClearAlarm], [Revoke], [ReportTable] or [AcceptTable].
+// [EndLockDelay], [SetAlarm], [EndAlarm], [ClearAlarm], [Revoke], [SetDefaultStrategy], [ReportTable] or [AcceptTable].
 type Body interface {
 	// Validate returns an error if the body is invalid.
 	Validate() error

@@ -120,6 +120,8 @@ var minLevels = map[op]uint32{
 	opRevoke:            RevocationLevel,
 	opReportTable:       TableLevel,
 	opAcceptTable:       TableLevel,
+
+	opSetDefaultStrategy: DefaultStrategyLevel,
 }
 
 // SetFeatureLevel raises the cluster's feature level. The leader proposes it only if all servers

@@ -298,6 +298,8 @@ func (m *Machine) dispatch(c *command) (Result, error) {
 		return m.applyReportTable(c.body)
 	case opAcceptTable:
 		return m.applyAcceptTable(c.body)
+	case opSetDefaultStrategy:
+		return m.applySetDefaultStrategy(c.body)
 	case opSetRebalancer:
 		return m.applySetRebalancer(c.body)
 	case opSetServerSettings:

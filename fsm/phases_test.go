@@ -217,7 +217,7 @@ func TestPhases_EveryCommandInEveryPhase(t *testing.T) {
 	// These commands do not affect identities.
 	elsewhere := []op{
 		opRegisterServer, opRemoveServer, opSetFeatureLevel, opLowerLeases, opSetHealth, opSetRebalancer, opCordon, opAwaitMembers,
-		opSetServerSettings, opReportTable, opAcceptTable,
+		opSetServerSettings, opReportTable, opAcceptTable, opSetDefaultStrategy,
 		opSetAlarm, opEndAlarm, opClearAlarm, opRevoke,
 		// TestLocks_EveryStateAndCommand covers these.
 		opOpenSession, opCloseSession, opExpireSession, opAcquireLock, opReleaseLock, opBreakLock, opEndLockDelay,

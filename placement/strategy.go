@@ -77,7 +77,8 @@ type Strategy interface {
 	Choose(q *Query, candidates []*Member) Choice
 }
 
-// StrategyDefault is the name of the default strategy.
+// StrategyDefault is the name of the default strategy in a cluster that has none of its own. A cluster that has
+// started at feature level 9 or higher has [Balanced].
 const StrategyDefault = "rendezvous"
 
 // strategies lists the built-in strategies, sorted by name.

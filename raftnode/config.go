@@ -218,6 +218,8 @@ type Seams struct {
 	// FeatureLevel overrides the feature level that the server supports, to simulate another
 	// version.
 	FeatureLevel uint32
+	// DefaultStrategy replaces balanced as the default strategy of a new cluster, to simulate an upgraded one.
+	DefaultStrategy string
 	// Certificate is the certificate that a server without TLS registers, to simulate one.
 	Certificate certid.ID
 	// SnapshotEntries is the number of log entries between snapshots. A quarter as many are

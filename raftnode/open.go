@@ -1,11 +1,13 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/consensus/storage"
 	"github.com/berth/berth/raftnode/internal/peers/bootstrap"
@@ -128,6 +130,7 @@ func (n *Node) openRaftPort() (err error) {
 	})
 	n.membership = membership.New(membership.Config{
 		Name: c.Name, Conn: n.peers.Conn, IsKnown: n.bootstrap.IsKnown, Logger: c.Logger,
+		DefaultStrategy: cmp.Or(c.Seams.DefaultStrategy, placement.Balanced{}.Name()),
 	})
 	reads := read.Config{Name: c.Name, Conn: n.peers.Conn, Now: c.Seams.Now, Logger: c.Logger}
 	n.readIndex = read.NewIndexBatcher(n.ctx, &n.tasks, n.group, reads)

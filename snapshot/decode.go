@@ -193,12 +193,16 @@ func (d *decoder) decodeHeader() error {
 	if err := placement.ValidateText(c.GetServerSettings(), ServerSettingsBytesMax); err != nil {
 		return d.f.corrupt("invalid server settings", err)
 	}
+	if strategy := c.GetDefaultStrategy(); strategy != "" && placement.StrategyNamed(strategy) == nil {
+		return newerFormatError("the default strategy %.80q", strategy)
+	}
 	v := &d.e.v
 	v.Index, v.Term, v.Time, v.Barrier, v.results.discardedIndex = h.Index, h.Term, h.TimeMs, h.Barrier, h.ForgottenIndex
 	d.e.SetCluster(Cluster{
 		ID: c.GetId(), Seed: c.GetSeed(), Generation: uint16(c.GetGeneration()), EpochBase: c.GetEpochBase(),
 		FeatureLevel: c.GetFeatureLevel(), MaxReadLease: c.GetMaxReadLeaseNs(), MaxMemberTTL: c.GetMaxMemberTtlNs(),
 		MaxSessionTTL: c.GetMaxSessionTtlNs(), Rebalancer: rebalancer, ServerSettings: c.GetServerSettings(),
+		DefaultStrategy: c.GetDefaultStrategy(),
 	})
 	d.page = newPageBuilder(&v.table, d.e.v.gen, int(h.Buckets))
 	return nil
@@ -216,7 +220,7 @@ func (d *decoder) decodeKinds(payload []byte) error {
 		if err := placement.ValidateKind(k.Name); err != nil {
 			return d.f.corrupt("invalid kind name", err)
 		}
-		s, ok := settingsOf(k)
+		s, ok := settingsOf(k, d.e.v.Cluster.DefaultStrategy)
 		if err := s.Validate(); err != nil || !ok || (k.AwaitsMembers && s.MinMembers == 0) {
 			return d.f.corrupt("invalid kind settings", err)
 		}

@@ -210,6 +210,9 @@ func (c *Cluster) fold(x uint64) uint64 {
 	if c.ServerSettings != "" { // a state without them has the digest of earlier versions
 		x = foldText(x, c.ServerSettings)
 	}
+	if c.DefaultStrategy != "" {
+		x = foldText(x, c.DefaultStrategy)
+	}
 	return fold(fold(fold(x, uint64(c.FeatureLevel)), c.MaxReadLease), c.MaxMemberTTL)
 }
 

@@ -290,7 +290,7 @@ func (e *Editor) SetKind(name string, s placement.KindSettings) error {
 	if err := e.AddKind(name); err != nil {
 		return err
 	}
-	if s == defaultSettings() {
+	if s == e.v.DefaultKindSettings() {
 		e.v.settings = e.v.settings.without(name)
 	} else {
 		e.v.settings = e.v.settings.with(name, s)
@@ -298,12 +298,14 @@ func (e *Editor) SetKind(name string, s placement.KindSettings) error {
 	return nil
 }
 
-// defaultSettings returns the settings of a kind that was never configured. Views do not store
-// them, so a kind that is reset to the defaults is indistinguishable from one that was never
-// configured.
-func defaultSettings() (s placement.KindSettings) {
-	s.Normalize()
-	return s
+// SetDefaultStrategy sets [Cluster.DefaultStrategy], which must be a known strategy.
+func (e *Editor) SetDefaultStrategy(strategy string) {
+	e.v.Cluster.DefaultStrategy = strategy
+	for _, name := range e.v.kindNames {
+		if s, ok := e.v.settings.get(name); ok && s == e.v.DefaultKindSettings() {
+			e.v.settings = e.v.settings.without(name)
+		}
+	}
 }
 
 // PutServer registers a server or updates its registration. It returns [ErrLimit] if there are

@@ -46,7 +46,7 @@ func (v *View) encodeHeader(f *frameWriter) error {
 			Id: v.Cluster.ID, Seed: v.Cluster.Seed, Generation: uint32(v.Cluster.Generation), EpochBase: v.Cluster.EpochBase,
 			FeatureLevel: v.Cluster.FeatureLevel, MaxReadLeaseNs: v.Cluster.MaxReadLease, MaxMemberTtlNs: v.Cluster.MaxMemberTTL,
 			MaxSessionTtlNs: v.Cluster.MaxSessionTTL, Rebalancer: rebalancerMessage(v.Cluster.Rebalancer),
-			ServerSettings: v.Cluster.ServerSettings,
+			ServerSettings: v.Cluster.ServerSettings, DefaultStrategy: v.Cluster.DefaultStrategy,
 		},
 		Buckets: uint32(v.table.buckets), Digest: uint64(v.Digest()), ForgottenIndex: v.results.discardedIndex,
 	})

@@ -1,6 +1,8 @@
 package snapshot
 
 import (
+	"cmp"
+
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot/internal/snapshotpb"
 )
@@ -23,9 +25,10 @@ func kindMessage(number int, name string, s *placement.KindSettings) *snapshotpb
 }
 
 // settingsOf decodes the settings of a kind. ok is false if it requires too many labels.
-func settingsOf(k *snapshotpb.Kind) (s placement.KindSettings, ok bool) {
+func settingsOf(k *snapshotpb.Kind, defaultStrategy string) (s placement.KindSettings, ok bool) {
 	s = placement.KindSettings{
-		Strategy: k.Strategy, Attempts: uint8(min(k.Attempts, 255)), Settle: placement.SettleMode(min(k.Settle, 255)),
+		Strategy: cmp.Or(k.Strategy, defaultStrategy), Attempts: uint8(min(k.Attempts, 255)),
+		Settle:         placement.SettleMode(min(k.Settle, 255)),
 		MemberCapacity: k.MemberCapacity, ConfirmMs: k.ConfirmMs, Rebalance: k.Rebalance, RebalanceBy: placement.RebalanceBy(k.RebalanceBy),
 	}
 	s.MinMembers = k.MinMembers

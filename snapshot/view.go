@@ -96,6 +96,9 @@ type Cluster struct {
 	// ServerSettings holds the settings that a server adopts unless it sets them itself, as in
 	// "member-ttl=1m0s timing=wan".
 	ServerSettings string
+	// DefaultStrategy is the strategy of the kinds without settings. Empty means [placement.StrategyDefault]. Change
+	// it only with [Editor.SetDefaultStrategy].
+	DefaultStrategy string
 }
 
 // ServerSettingsBytesMax is the length limit of [Cluster.ServerSettings].
@@ -393,7 +396,17 @@ func (v *View) HasKind(name string) bool {
 // KindSettings returns the settings of a kind. It returns the defaults if the kind was never
 // configured or is not registered.
 func (v *View) KindSettings(name string) placement.KindSettings {
-	s, _ := v.settings.get(name)
+	if s, ok := v.settings.get(name); ok {
+		return s
+	}
+	return v.DefaultKindSettings()
+}
+
+// DefaultKindSettings returns the settings of a kind that was never configured. Views do not store
+// them, so a kind that is reset to the defaults is indistinguishable from one that was never
+// configured.
+func (v *View) DefaultKindSettings() placement.KindSettings {
+	s := placement.KindSettings{Strategy: v.Cluster.DefaultStrategy}
 	s.Normalize()
 	return s
 }

@@ -247,6 +247,7 @@ type Command struct {
 	//	*Command_ClearAlarm
 	//	*Command_ReportTable
 	//	*Command_AcceptTable
+	//	*Command_SetDefaultStrategy
 	Body          isCommand_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -653,6 +654,15 @@ func (x *Command) GetAcceptTable() *AcceptTable {
 	return nil
 }
 
+func (x *Command) GetSetDefaultStrategy() *SetDefaultStrategy {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetDefaultStrategy); ok {
+			return x.SetDefaultStrategy
+		}
+	}
+	return nil
+}
+
 type isCommand_Body interface {
 	isCommand_Body()
 }
@@ -797,6 +807,10 @@ type Command_AcceptTable struct {
 	AcceptTable *AcceptTable `protobuf:"bytes,73,opt,name=accept_table,json=acceptTable,proto3,oneof"`
 }
 
+type Command_SetDefaultStrategy struct {
+	SetDefaultStrategy *SetDefaultStrategy `protobuf:"bytes,80,opt,name=set_default_strategy,json=setDefaultStrategy,proto3,oneof"`
+}
+
 func (*Command_Join) isCommand_Body() {}
 
 func (*Command_Leave) isCommand_Body() {}
@@ -866,6 +880,8 @@ func (*Command_ClearAlarm) isCommand_Body() {}
 func (*Command_ReportTable) isCommand_Body() {}
 
 func (*Command_AcceptTable) isCommand_Body() {}
+
+func (*Command_SetDefaultStrategy) isCommand_Body() {}
 
 // Offer is an owner and an epoch that the leader sent to that owner before it proposed the Place.
 type Offer struct {
@@ -3362,6 +3378,51 @@ func (x *ReportTable) GetLostWritesMs() uint64 {
 	return 0
 }
 
+// SetDefaultStrategy chooses the strategy of the kinds that have no settings. Feature level 9.
+type SetDefaultStrategy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Strategy      string                 `protobuf:"bytes,1,opt,name=strategy,proto3" json:"strategy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetDefaultStrategy) Reset() {
+	*x = SetDefaultStrategy{}
+	mi := &file_fsm_commandpb_command_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetDefaultStrategy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetDefaultStrategy) ProtoMessage() {}
+
+func (x *SetDefaultStrategy) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_commandpb_command_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetDefaultStrategy.ProtoReflect.Descriptor instead.
+func (*SetDefaultStrategy) Descriptor() ([]byte, []int) {
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *SetDefaultStrategy) GetStrategy() string {
+	if x != nil {
+		return x.Strategy
+	}
+	return ""
+}
+
 // AcceptTable replaces the ID of a kind's database table. Feature level 9.
 type AcceptTable struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3373,7 +3434,7 @@ type AcceptTable struct {
 
 func (x *AcceptTable) Reset() {
 	*x = AcceptTable{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[39]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3385,7 +3446,7 @@ func (x *AcceptTable) String() string {
 func (*AcceptTable) ProtoMessage() {}
 
 func (x *AcceptTable) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[39]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3398,7 +3459,7 @@ func (x *AcceptTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptTable.ProtoReflect.Descriptor instead.
 func (*AcceptTable) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{39}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AcceptTable) GetKind() string {
@@ -3432,7 +3493,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rmember_ttl_ns\x18\x03 \x01(\x04R\vmemberTtlNs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xd8\x12\n" +
+	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xb2\x13\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1f\n" +
@@ -3482,7 +3543,8 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\vclear_alarm\x18\x17 \x01(\v2\x1c.berth.command.v1.ClearAlarmH\x00R\n" +
 	"clearAlarm\x12B\n" +
 	"\freport_table\x18H \x01(\v2\x1d.berth.command.v1.ReportTableH\x00R\vreportTable\x12B\n" +
-	"\faccept_table\x18I \x01(\v2\x1d.berth.command.v1.AcceptTableH\x00R\vacceptTableB\x06\n" +
+	"\faccept_table\x18I \x01(\v2\x1d.berth.command.v1.AcceptTableH\x00R\vacceptTable\x12X\n" +
+	"\x14set_default_strategy\x18P \x01(\v2$.berth.command.v1.SetDefaultStrategyH\x00R\x12setDefaultStrategyB\x06\n" +
 	"\x04body\"i\n" +
 	"\x05Offer\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\x06R\x05owner\x12\x14\n" +
@@ -3668,7 +3730,9 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stamp\x18\x03 \x01(\x04R\x05stamp\x12$\n" +
-	"\x0elost_writes_ms\x18\x04 \x01(\x04R\flostWritesMs\"1\n" +
+	"\x0elost_writes_ms\x18\x04 \x01(\x04R\flostWritesMs\"0\n" +
+	"\x12SetDefaultStrategy\x12\x1a\n" +
+	"\bstrategy\x18\x01 \x01(\tR\bstrategy\"1\n" +
 	"\vAcceptTable\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02idB-Z+github.com/berth/berth/fsm/commandpbb\x06proto3"
@@ -3685,48 +3749,49 @@ func file_fsm_commandpb_command_proto_rawDescGZIP() []byte {
 	return file_fsm_commandpb_command_proto_rawDescData
 }
 
-var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_fsm_commandpb_command_proto_goTypes = []any{
-	(*Entry)(nil),             // 0: berth.command.v1.Entry
-	(*Start)(nil),             // 1: berth.command.v1.Start
-	(*Command)(nil),           // 2: berth.command.v1.Command
-	(*Offer)(nil),             // 3: berth.command.v1.Offer
-	(*Join)(nil),              // 4: berth.command.v1.Join
-	(*Label)(nil),             // 5: berth.command.v1.Label
-	(*AwaitMembers)(nil),      // 6: berth.command.v1.AwaitMembers
-	(*Leave)(nil),             // 7: berth.command.v1.Leave
-	(*Expire)(nil),            // 8: berth.command.v1.Expire
-	(*Drain)(nil),             // 9: berth.command.v1.Drain
-	(*Cordon)(nil),            // 10: berth.command.v1.Cordon
-	(*SetHealth)(nil),         // 11: berth.command.v1.SetHealth
-	(*Place)(nil),             // 12: berth.command.v1.Place
-	(*Confirm)(nil),           // 13: berth.command.v1.Confirm
-	(*Fail)(nil),              // 14: berth.command.v1.Fail
-	(*Release)(nil),           // 15: berth.command.v1.Release
-	(*Evict)(nil),             // 16: berth.command.v1.Evict
-	(*SetAlarm)(nil),          // 17: berth.command.v1.SetAlarm
-	(*EndAlarm)(nil),          // 18: berth.command.v1.EndAlarm
-	(*ClearAlarm)(nil),        // 19: berth.command.v1.ClearAlarm
-	(*RegisterServer)(nil),    // 20: berth.command.v1.RegisterServer
-	(*RemoveServer)(nil),      // 21: berth.command.v1.RemoveServer
-	(*Revoke)(nil),            // 22: berth.command.v1.Revoke
-	(*SetKind)(nil),           // 23: berth.command.v1.SetKind
-	(*Block)(nil),             // 24: berth.command.v1.Block
-	(*Unblock)(nil),           // 25: berth.command.v1.Unblock
-	(*SetFeatureLevel)(nil),   // 26: berth.command.v1.SetFeatureLevel
-	(*Move)(nil),              // 27: berth.command.v1.Move
-	(*SetRebalancer)(nil),     // 28: berth.command.v1.SetRebalancer
-	(*LowerLeases)(nil),       // 29: berth.command.v1.LowerLeases
-	(*SetServerSettings)(nil), // 30: berth.command.v1.SetServerSettings
-	(*OpenSession)(nil),       // 31: berth.command.v1.OpenSession
-	(*CloseSession)(nil),      // 32: berth.command.v1.CloseSession
-	(*ExpireSession)(nil),     // 33: berth.command.v1.ExpireSession
-	(*AcquireLock)(nil),       // 34: berth.command.v1.AcquireLock
-	(*ReleaseLock)(nil),       // 35: berth.command.v1.ReleaseLock
-	(*BreakLock)(nil),         // 36: berth.command.v1.BreakLock
-	(*EndLockDelay)(nil),      // 37: berth.command.v1.EndLockDelay
-	(*ReportTable)(nil),       // 38: berth.command.v1.ReportTable
-	(*AcceptTable)(nil),       // 39: berth.command.v1.AcceptTable
+	(*Entry)(nil),              // 0: berth.command.v1.Entry
+	(*Start)(nil),              // 1: berth.command.v1.Start
+	(*Command)(nil),            // 2: berth.command.v1.Command
+	(*Offer)(nil),              // 3: berth.command.v1.Offer
+	(*Join)(nil),               // 4: berth.command.v1.Join
+	(*Label)(nil),              // 5: berth.command.v1.Label
+	(*AwaitMembers)(nil),       // 6: berth.command.v1.AwaitMembers
+	(*Leave)(nil),              // 7: berth.command.v1.Leave
+	(*Expire)(nil),             // 8: berth.command.v1.Expire
+	(*Drain)(nil),              // 9: berth.command.v1.Drain
+	(*Cordon)(nil),             // 10: berth.command.v1.Cordon
+	(*SetHealth)(nil),          // 11: berth.command.v1.SetHealth
+	(*Place)(nil),              // 12: berth.command.v1.Place
+	(*Confirm)(nil),            // 13: berth.command.v1.Confirm
+	(*Fail)(nil),               // 14: berth.command.v1.Fail
+	(*Release)(nil),            // 15: berth.command.v1.Release
+	(*Evict)(nil),              // 16: berth.command.v1.Evict
+	(*SetAlarm)(nil),           // 17: berth.command.v1.SetAlarm
+	(*EndAlarm)(nil),           // 18: berth.command.v1.EndAlarm
+	(*ClearAlarm)(nil),         // 19: berth.command.v1.ClearAlarm
+	(*RegisterServer)(nil),     // 20: berth.command.v1.RegisterServer
+	(*RemoveServer)(nil),       // 21: berth.command.v1.RemoveServer
+	(*Revoke)(nil),             // 22: berth.command.v1.Revoke
+	(*SetKind)(nil),            // 23: berth.command.v1.SetKind
+	(*Block)(nil),              // 24: berth.command.v1.Block
+	(*Unblock)(nil),            // 25: berth.command.v1.Unblock
+	(*SetFeatureLevel)(nil),    // 26: berth.command.v1.SetFeatureLevel
+	(*Move)(nil),               // 27: berth.command.v1.Move
+	(*SetRebalancer)(nil),      // 28: berth.command.v1.SetRebalancer
+	(*LowerLeases)(nil),        // 29: berth.command.v1.LowerLeases
+	(*SetServerSettings)(nil),  // 30: berth.command.v1.SetServerSettings
+	(*OpenSession)(nil),        // 31: berth.command.v1.OpenSession
+	(*CloseSession)(nil),       // 32: berth.command.v1.CloseSession
+	(*ExpireSession)(nil),      // 33: berth.command.v1.ExpireSession
+	(*AcquireLock)(nil),        // 34: berth.command.v1.AcquireLock
+	(*ReleaseLock)(nil),        // 35: berth.command.v1.ReleaseLock
+	(*BreakLock)(nil),          // 36: berth.command.v1.BreakLock
+	(*EndLockDelay)(nil),       // 37: berth.command.v1.EndLockDelay
+	(*ReportTable)(nil),        // 38: berth.command.v1.ReportTable
+	(*SetDefaultStrategy)(nil), // 39: berth.command.v1.SetDefaultStrategy
+	(*AcceptTable)(nil),        // 40: berth.command.v1.AcceptTable
 }
 var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	2,  // 0: berth.command.v1.Entry.commands:type_name -> berth.command.v1.Command
@@ -3766,14 +3831,15 @@ var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	18, // 34: berth.command.v1.Command.end_alarm:type_name -> berth.command.v1.EndAlarm
 	19, // 35: berth.command.v1.Command.clear_alarm:type_name -> berth.command.v1.ClearAlarm
 	38, // 36: berth.command.v1.Command.report_table:type_name -> berth.command.v1.ReportTable
-	39, // 37: berth.command.v1.Command.accept_table:type_name -> berth.command.v1.AcceptTable
-	5,  // 38: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
-	5,  // 39: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	40, // 37: berth.command.v1.Command.accept_table:type_name -> berth.command.v1.AcceptTable
+	39, // 38: berth.command.v1.Command.set_default_strategy:type_name -> berth.command.v1.SetDefaultStrategy
+	5,  // 39: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
+	5,  // 40: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
+	41, // [41:41] is the sub-list for method output_type
+	41, // [41:41] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_fsm_commandpb_command_proto_init() }
@@ -3817,6 +3883,7 @@ func file_fsm_commandpb_command_proto_init() {
 		(*Command_ClearAlarm)(nil),
 		(*Command_ReportTable)(nil),
 		(*Command_AcceptTable)(nil),
+		(*Command_SetDefaultStrategy)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3824,7 +3891,7 @@ func file_fsm_commandpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_commandpb_command_proto_rawDesc), len(file_fsm_commandpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   40,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -6601,8 +6601,10 @@ type ListKindsResponse struct {
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Read          *Read  `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The strategy of a kind that has no settings. Empty means rendezvous.
+	DefaultStrategy string `protobuf:"bytes,4,opt,name=default_strategy,json=defaultStrategy,proto3" json:"default_strategy,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListKindsResponse) Reset() {
@@ -6654,6 +6656,13 @@ func (x *ListKindsResponse) GetRead() *Read {
 		return x.Read
 	}
 	return nil
+}
+
+func (x *ListKindsResponse) GetDefaultStrategy() string {
+	if x != nil {
+		return x.DefaultStrategy
+	}
+	return ""
 }
 
 type SetKindRequest struct {
@@ -19102,11 +19111,12 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12*\n" +
-	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\x85\x01\n" +
+	"\x05level\x18< \x01(\x0e2\x14.berth.v1.Level.NameR\x05level\"\xb0\x01\n" +
 	"\x11ListKindsResponse\x12$\n" +
 	"\x05kinds\x18\x01 \x03(\v2\x0e.berth.v1.KindR\x05kinds\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xc5\x04\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12)\n" +
+	"\x10default_strategy\x18\x04 \x01(\tR\x0fdefaultStrategy\"\xc5\x04\n" +
 	"\x0eSetKindRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x1a\n" +

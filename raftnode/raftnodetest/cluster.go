@@ -15,6 +15,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
@@ -75,6 +76,8 @@ func (s *Server) Config() raftnode.Config {
 		Expect: len(s.cluster.Servers), Insecure: true, Development: true,
 		Seams: raftnode.Seams{Network: s.cluster.Network.Host(s.Host), Now: Now, KeepProcess: true},
 	}
+	// With this strategy, an identity's owner does not depend on the order in which a test's goroutines run.
+	config.Seams.DefaultStrategy = placement.StrategyDefault
 	for _, o := range s.cluster.Servers {
 		config.Join = append(config.Join, o.Host+":7421")
 	}

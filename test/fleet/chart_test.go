@@ -39,7 +39,7 @@ func TestCompareStrategies(t *testing.T) {
 			t.Errorf("%s: want fewer restarts and shares with balanced than with rendezvous", event.name)
 		}
 		if event.charted && *chartFile != "" {
-			svg := fmt.Sprintf(chartFrame, panel("rendezvous (default)", hashed.history), panel("balanced", even.history))
+			svg := fmt.Sprintf(chartFrame, panel("rendezvous", hashed.history), panel("balanced", even.history))
 			if err := os.WriteFile(*chartFile, []byte(svg), 0o644); err != nil {
 				t.Fatal(err)
 			}

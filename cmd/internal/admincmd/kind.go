@@ -41,8 +41,9 @@ func Kind(a *cli.App) *cobra.Command {
 settings that are not given keep their values. A kind can be configured before any member hosts it.
 
 Strategies:
-  rendezvous        by a hash of identity and member, in proportion to weight (the default)
-  balanced          even in each kind, by weight; a rollout moves each identity about once
+  balanced          even in each kind, by weight; a rollout moves each identity about once (the default)
+  rendezvous        by a hash of identity and member, in proportion to weight (the default in a
+                    cluster that 0.15.0 or an earlier release has formed)
   least-loaded      the member with the fewest placements relative to its weight
   prefer-local      a member near the request (berth place --near), otherwise rendezvous
   random-by-index   pseudo-random for each placement, in proportion to weight
@@ -76,6 +77,7 @@ func (cmd *kindCmd) listKinds(ctx context.Context, conn grpc.ClientConnInterface
 	if err != nil {
 		return err
 	}
+	all.DefaultStrategy = "" // the output is a file for berth kind apply, which has no such setting
 	return output.List(&cmd.Printer, all, all.Kinds, func(r *output.Rows) { kindTable(r, all.Kinds...) })
 }
 
@@ -88,7 +90,7 @@ func allKinds(ctx context.Context, a *cli.App, conn grpc.ClientConnInterface) (*
 		if err != nil {
 			return nil, err
 		}
-		all.Kinds, all.Read = append(all.Kinds, resp.Kinds...), resp.Read
+		all.Kinds, all.Read, all.DefaultStrategy = append(all.Kinds, resp.Kinds...), resp.Read, resp.DefaultStrategy
 		req.PageToken = resp.NextPageToken
 		if req.PageToken == "" {
 			return &all, nil

@@ -28,7 +28,8 @@ const (
 // kindStateKeys are the keys that berth kind list prints for a kind, and that are no settings.
 var kindStateKeys = []string{"members", "awaitsMembers"}
 
-// readKindFile returns the kinds in a file, or in stdin if path is "-". It fills in all defaults.
+// readKindFile returns the kinds in a file, or in stdin if path is "-". It fills in all defaults
+// except the strategy, whose default depends on the cluster.
 func readKindFile(path string, stdin io.Reader) (_ []*apiv1.Kind, err error) {
 	var root *yaml.Node
 	if path == "-" {
@@ -115,7 +116,9 @@ func (p *kindFileParser) parseKind(item *yaml.Node) *apiv1.Kind {
 			p.errorf(value, "invalid %s: %v", f.key, err)
 		}
 	}
+	strategy := settings.Strategy
 	settings.Normalize()
+	settings.Strategy = strategy
 	return kindSettings(name, settings)
 }
 

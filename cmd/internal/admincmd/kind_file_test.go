@@ -78,7 +78,7 @@ func TestReadKindFile_JSONStrings(t *testing.T) {
 }
 
 func TestReadKindFile_PrintedDefaults(t *testing.T) {
-	want, text := defaultKind("cart"), "kinds:\n- name: cart\n"
+	want, text := defaultKind("cart", ""), "kinds:\n- name: cart\n"
 	for _, f := range kindFields {
 		text += fmt.Sprintf("  %s: %s\n", f.key, f.text(want))
 	}

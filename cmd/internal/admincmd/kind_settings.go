@@ -36,17 +36,16 @@ func kindSettings(name string, s placement.KindSettings) *apiv1.Kind {
 	return k
 }
 
-// defaultKind returns a kind that has the default settings.
-func defaultKind(name string) *apiv1.Kind {
-	var defaults placement.KindSettings
+// defaultKind returns a kind that has the default settings of a cluster with that default strategy.
+func defaultKind(name, strategy string) *apiv1.Kind {
+	defaults := placement.KindSettings{Strategy: strategy}
 	defaults.Normalize()
 	return kindSettings(name, defaults)
 }
 
 // customSettings returns the kinds whose settings differ from the defaults.
 func customSettings(v *snapshot.View) (list []*apiv1.Kind) {
-	var plain placement.KindSettings
-	plain.Normalize()
+	plain := v.DefaultKindSettings()
 	for name := range v.Kinds() {
 		if s := v.KindSettings(name); s != plain {
 			list = append(list, kindSettings(name, s))

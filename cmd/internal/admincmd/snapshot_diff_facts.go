@@ -23,6 +23,7 @@ type fact struct{ what, name string }
 func facts(v *snapshot.View) map[fact]string {
 	all := map[fact]string{}
 	all[fact{"cluster", "feature-level"}] = fmt.Sprint(v.Cluster.FeatureLevel)
+	all[fact{"cluster", "default-strategy"}] = v.DefaultKindSettings().Strategy
 	for name, value := range snapshot.ParseServerSettings(v.Cluster.ServerSettings) {
 		all[fact{"cluster", name}] = value
 	}

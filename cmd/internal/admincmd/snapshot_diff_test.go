@@ -42,9 +42,10 @@ var onlyShown = []string{"Member.Address", "Member.Caller", "Member.Kinds", "Mem
 
 // otherNames has a second value for each setting that accepts only certain names.
 var otherNames = map[string]string{
-	"Kind.Strategy":          "least-loaded",
-	"Kind.RebalanceBy":       "requests",
-	"Cluster.ServerSettings": "member-ttl=1m0s timing=lan",
+	"Kind.Strategy":           "least-loaded",
+	"Cluster.DefaultStrategy": "balanced",
+	"Kind.RebalanceBy":        "requests",
+	"Cluster.ServerSettings":  "member-ttl=1m0s timing=lan",
 }
 
 func sampleSettings() *storedSettings {

@@ -18,6 +18,7 @@ import (
 	"github.com/berth/berth/cmd/internal/source"
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/snapshot"
 )
@@ -159,6 +160,7 @@ func (r *restoreCmd) source(args []string) (*apiv1.SnapshotInfo, *snapshot.View,
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(1, 1)
 	e.SetCluster(snapshot.Cluster{ID: "lost", Seed: rand.Uint64(), FeatureLevel: fsm.FeatureLevel})
+	e.SetDefaultStrategy(placement.Balanced{}.Name())
 	return &apiv1.SnapshotInfo{File: "--empty", Generation: uint32(r.config.AboveGeneration)}, e.Publish(), nil
 }
 

@@ -118,7 +118,6 @@ func TestInstall_Production(t *testing.T) {
 	first.run("test $(stat -c %U:%a /var/lib/berth) = berth:700")
 
 	t.Log("a backup restores")
-	s.run("berth kind set queue --strategy balanced")
 	restore := manual(t, productionPage, "5. Test a restore")
 	s.run(restore[0])
 	wantText(t, s.run("berth snapshot inspect berth-backup"), "balanced")

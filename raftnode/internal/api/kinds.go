@@ -34,7 +34,7 @@ func (s *kindService) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest
 	if err != nil {
 		return nil, err
 	}
-	resp := &apiv1.ListKindsResponse{Read: s.QueryInfo(ctx, req, v)}
+	resp := &apiv1.ListKindsResponse{Read: s.QueryInfo(ctx, req, v), DefaultStrategy: v.Cluster.DefaultStrategy}
 	members, caller := apimsg.LiveMembers(v), access.CallerOf(ctx)
 	for name := range v.Kinds() {
 		if name <= req.PageToken || !caller.MayUse(name) {

@@ -147,8 +147,10 @@ type Cluster struct {
 	Rebalancer *Rebalancer `protobuf:"bytes,60,opt,name=rebalancer,proto3" json:"rebalancer,omitempty"`
 	// The settings that all servers share, as in "member-ttl=1m0s timing=wan". Feature level 8.
 	ServerSettings string `protobuf:"bytes,70,opt,name=server_settings,json=serverSettings,proto3" json:"server_settings,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The strategy of the kinds without settings. Unset means rendezvous. Feature level 9.
+	DefaultStrategy string `protobuf:"bytes,80,opt,name=default_strategy,json=defaultStrategy,proto3" json:"default_strategy,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -247,6 +249,13 @@ func (x *Cluster) GetRebalancer() *Rebalancer {
 func (x *Cluster) GetServerSettings() string {
 	if x != nil {
 		return x.ServerSettings
+	}
+	return ""
+}
+
+func (x *Cluster) GetDefaultStrategy() string {
+	if x != nil {
+		return x.DefaultStrategy
 	}
 	return ""
 }
@@ -2401,7 +2410,7 @@ const file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\acluster\x18\x05 \x01(\v2\x1a.berth.snapshot.v1.ClusterR\acluster\x12\x18\n" +
 	"\abuckets\x18\x06 \x01(\rR\abuckets\x12\x16\n" +
 	"\x06digest\x18\a \x01(\x06R\x06digest\x12'\n" +
-	"\x0fforgotten_index\x18\b \x01(\x04R\x0eforgottenIndex\"\xfc\x02\n" +
+	"\x0fforgotten_index\x18\b \x01(\x04R\x0eforgottenIndex\"\xa7\x03\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04seed\x18\x02 \x01(\x06R\x04seed\x12\x1e\n" +
@@ -2417,7 +2426,8 @@ const file_snapshot_internal_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"rebalancer\x18< \x01(\v2\x1d.berth.snapshot.v1.RebalancerR\n" +
 	"rebalancer\x12'\n" +
-	"\x0fserver_settings\x18F \x01(\tR\x0eserverSettings\"\x8b\x01\n" +
+	"\x0fserver_settings\x18F \x01(\tR\x0eserverSettings\x12)\n" +
+	"\x10default_strategy\x18P \x01(\tR\x0fdefaultStrategy\"\x8b\x01\n" +
 	"\n" +
 	"Rebalancer\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x12\n" +

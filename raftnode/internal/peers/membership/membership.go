@@ -51,6 +51,8 @@ type Config struct {
 	Conn func(server string) (*grpc.ClientConn, error)
 	// IsKnown reports whether a server formed the cluster or is in the replicated state.
 	IsKnown func(server string) bool
+	// DefaultStrategy is the default strategy of a cluster that this server forms.
+	DefaultStrategy string
 	// Logger receives the log.
 	Logger hclog.Logger
 }
@@ -144,6 +146,9 @@ func (m *Manager) Admit(ctx context.Context, g *raftgroup.Group, s snapshot.Serv
 	commands := []fsm.Body{&fsm.RegisterServer{Server: fsm.Registered(v, s)}}
 	if level := m.foundingLevel(v, g.Servers(), s); level > v.Cluster.FeatureLevel {
 		commands = append(commands, &fsm.SetFeatureLevel{Level: level})
+		if level >= fsm.DefaultStrategyLevel {
+			commands = append(commands, &fsm.SetDefaultStrategy{Strategy: m.config.DefaultStrategy})
+		}
 	}
 	results, err := propose(ctx, g, commands...)
 	if err != nil {
