@@ -17,7 +17,7 @@ from ._link import Frame
 from ._owner import Owner
 from ._steps import Query, Result, Steps
 from ._table import read_mark, read_page
-from ._time import NEVER
+from ._time import NEVER, milliseconds_of
 
 # The calls with which the agent reads the table, for its own sweep or for berth job.
 SWEEP_OPS = ("scan", "headers", "readMark", "writeMark")
@@ -105,7 +105,9 @@ def _load_time(kind: Kind[Any], identity: str, column: str, *, migrates: bool) -
         text, header, is_migrated = kind.shape.read(Owner(identity, 0), column)
         if migrates and is_migrated:
             return _UNTIMED
-        return max(_UNTIMED + 1, min(header.earliest(), kind.deadline_of(text)))
+        deadline = kind.deadline_of(text)  # in seconds
+        deadline_at = NEVER if deadline == NEVER else milliseconds_of(deadline)
+        return max(_UNTIMED + 1, min(header.earliest(), deadline_at))
     except Exception:
         return _UNTIMED  # the load will fail too, and so report the row
 

@@ -45,6 +45,7 @@ type frame struct {
 	Ack            *jobrow.Ack        `json:"ack,omitempty"`
 
 	Scanned   int       `json:"scanned,omitempty"`
+	Times     []int64   `json:"times,omitempty"`
 	Mark      sweep.Row `json:"mark,omitzero"`
 	IsWritten bool      `json:"isWritten,omitempty"`
 }

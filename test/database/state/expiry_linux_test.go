@@ -275,6 +275,27 @@ func TestDeadlines_SweptAfterRestore(t *testing.T) {
 	}
 }
 
+// A restore of the database has brought back a cart whose alarm has ended. It expires without a call of sweep.
+func TestDeadlines_SweptAtColdStart(t *testing.T) {
+	for service, expires := range map[string]int64{"express": past * 1000, "fastapi": past, "flask": past} {
+		t.Run(service, func(t *testing.T) {
+			t.Parallel()
+			s := startShop(t, service, 1, 1)
+			agent := s.agents[0]
+			agent.Signal(syscall.SIGTERM)
+			<-agent.Done()
+			_, err := s.database.Exec(fmt.Sprintf(`INSERT INTO berth_state VALUES ('cart/old', 1, 1, '{"items":["tea"],"expires":%d}')`, expires))
+			s.Must(err)
+			agent.Restart()
+			agent.AwaitReady()
+			s.awaitExpiry()
+			if got := s.Read("released.jsonl"); !strings.Contains(got, `"tea"`) {
+				t.Errorf("got the calls %q, want one for the restored cart", got)
+			}
+		})
+	}
+}
+
 // restoreEmptyCluster restores the only server without a backup, and restarts the only instance.
 func (s *shop) restoreEmptyCluster() {
 	agent, server := s.agents[0], s.servers[0]

@@ -200,6 +200,10 @@ func scans(d *timed) {
 	if got := slices.Concat(first.Keys, last.Keys); !slices.Equal(got, want) || last.Key != "" {
 		d.t.Errorf("got the keys %q and then the cursor %q, want %q and none", got, last.Key, want)
 	}
+	wantTimes := append(slices.Repeat([]int64{soon * 1000}, timedRows), 0)
+	if got := slices.Concat(first.Times, last.Times); !slices.Equal(got, wantTimes) {
+		d.t.Errorf("got the times %v, want %v", got, wantTimes)
+	}
 	if got := first.Scanned + last.Scanned; got != timedRows+3 || !d.link().CanSweep {
 		d.t.Errorf("got %d scanned rows and the hello %+v, want %d and canSweep", got, d.link().hello, timedRows+3)
 	}
