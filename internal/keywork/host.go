@@ -52,6 +52,9 @@ type Kind struct {
 	// HasHiddenDeadlines indicates that only the activation of a key can tell whether its value has a deadline. The
 	// member must then call [Host.NoteAlarmMoved].
 	HasHiddenDeadlines bool
+	// ComputesDeadlines reports whether [Table.Scan] computes deadlines with the application's code, so that a new release
+	// can change them. It may be nil.
+	ComputesDeadlines func() bool
 }
 
 // Host does the stored work of one member. It is safe for concurrent use.

@@ -127,6 +127,30 @@ func TestRun_OnlyFirstInstanceSweeps(t *testing.T) {
 	}
 }
 
+// A sweep during the rollout would ask the old release for the deadlines.
+func TestRun_SweepsDeadlinesAfterRollout(t *testing.T) {
+	for computesDeadlines, scans := range map[bool]int{true: 1, false: 0} {
+		chats := &emptyTable{}
+		kind := Kind{Table: chats, Marks: chats, ComputesDeadlines: func() bool { return computesDeadlines }}
+		runHostLab(t, Config{Kinds: map[string]Kind{"chat": kind}}, func(l *hostLab) {
+			old := func(incarnation uint64) *apiv1.Member {
+				return &apiv1.Member{Incarnation: incarnation, Kinds: []string{"chat"}}
+			}
+			l.members = []*apiv1.Member{member(self, 5, "a"), old(2), old(1)}
+			l.startHost()
+			for remaining := 2; remaining > 0; remaining-- {
+				time.Sleep(time.Hour)
+				want(l, "scans during the rollout", chats.takeScans(), 0)
+				l.locked(func() { l.members = l.members[:remaining] })
+			}
+			time.Sleep(3 * time.Minute)
+			want(l, "scans after the rollout", chats.takeScans(), scans)
+			time.Sleep(time.Hour)
+			want(l, "further scans", chats.takeScans(), 0)
+		})
+	}
+}
+
 func TestRun_RecordsTableAfterUpgrade(t *testing.T) {
 	runWithTables(t, func(l *hostLab, _, _ *emptyTable) {
 		l.startHost()

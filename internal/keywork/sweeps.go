@@ -16,6 +16,7 @@ import (
 //	If                                                     The member
 //	the kind's mark shows a restore of berth               takes part in a full sweep
 //	no instance of the kind was running when it started    makes a quick sweep, as the database may have been restored
+//	a rollout has ended, and the kind has deadlines        makes a quick sweep, if it is the oldest: see rollout.go
 //	it learns that the database has gone back in time      begins a full sweep, in place of any that is running
 
 const (
@@ -38,14 +39,27 @@ func (h *Host) sweepKind(ctx context.Context, kind string) {
 		}
 	}
 	sweeper := h.newSweeper(kind, table)
+	mayBeInRollout := true
+	afterRollout := func(ctx context.Context) {
+		if mayBeInRollout && h.awaitRollout(ctx, kind) {
+			sweeper.SweepQuickly(ctx)
+			mayBeInRollout = ctx.Err() != nil
+		}
+	}
 	atStart := func(ctx context.Context) {
-		if hasSwept := sweeper.Continue(ctx); !hasSwept && h.isFirstInstance(ctx, kind) {
+		hasSwept := sweeper.Continue(ctx)
+		mayBeInRollout = !h.isFirstInstance(ctx, kind)
+		if !hasSwept && !mayBeInRollout {
 			sweeper.SweepQuickly(ctx)
 		}
+		afterRollout(ctx)
 	}
 	runUntilSignal(ctx, wentBack, 0, atStart)
 	for ctx.Err() == nil {
-		runUntilSignal(ctx, wentBack, restartInterval, sweeper.SweepAgain)
+		runUntilSignal(ctx, wentBack, restartInterval, func(ctx context.Context) {
+			sweeper.SweepAgain(ctx)
+			afterRollout(ctx)
+		})
 	}
 }
 
@@ -105,6 +119,11 @@ func (h *Host) olderMembers(ctx context.Context, kind string) []*apiv1.Member {
 	ctx, cancel := context.WithTimeout(ctx, sweep.CallTimeout)
 	defer cancel()
 	members, _ := h.member.LiveMembers(ctx)
+	return h.olderOf(members, kind)
+}
+
+// olderOf keeps those members of a kind that have joined before this one.
+func (h *Host) olderOf(members []*apiv1.Member, kind string) []*apiv1.Member {
 	self := uint64(h.member.Incarnation())
 	return slices.DeleteFunc(members, func(m *apiv1.Member) bool { return m.Incarnation >= self || !slices.Contains(m.Kinds, kind) })
 }

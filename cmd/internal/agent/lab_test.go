@@ -27,6 +27,7 @@ import (
 	"github.com/berth/berth/cmd/internal/agent/service"
 	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/httpproxy"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/raftnodetest"
@@ -34,6 +35,8 @@ import (
 
 // lab runs a cluster, agents and fake services in virtual time.
 type lab struct {
+	steps atomic.Pointer[sweep.Row] // the row with the names of the steps of migrate
+
 	*testing.T
 	cluster *lookuptest.Cluster
 	network *raftnodetest.Network // carries HTTP; the cluster has its own

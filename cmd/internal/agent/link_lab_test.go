@@ -4,6 +4,7 @@ package agent
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"net"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/link"
+	"github.com/berth/berth/internal/keywork/sweep"
 	"github.com/berth/berth/placement"
 )
 
@@ -95,6 +97,13 @@ func (s *fakeState) read(handle stateHandler) {
 			s.mu.Lock()
 			s.replies[f.N] <- f
 			s.mu.Unlock()
+			continue
+		}
+		if strings.HasPrefix(f.Identity, "berth-steps-") {
+			if f.Op == link.OpWriteMark {
+				s.lab.steps.Store(&f.Mark)
+			}
+			go s.send(link.Frame{N: f.N, IsWritten: true, Mark: *cmp.Or(s.lab.steps.Load(), &sweep.Row{})})
 			continue
 		}
 		// Each agent checks the table's mark for a restore. The table is always new, and the tests count no such call.

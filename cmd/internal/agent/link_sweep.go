@@ -52,6 +52,7 @@ func (f *frontend) sweep(ctx context.Context, v link.Hello, keys []string) (repl
 }
 
 func (f *frontend) sendVisit(ctx context.Context, id placement.Identity, v link.Hello) error {
+	v.StepNames = nil // the owner compares only their number, and they could exceed visitBytesMax
 	body, err := json.Marshal(v)
 	if err != nil {
 		return err

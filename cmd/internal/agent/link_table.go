@@ -78,6 +78,19 @@ func (r *run) findMemberWithTable(ctx context.Context, kind string) (placement.M
 	return "", err
 }
 
+// checkStates checks the tables and the steps of the States that are open when the member has joined.
+func (r *run) checkStates(ctx context.Context) error {
+	if err := r.work.CheckTables(ctx); err != nil {
+		return err
+	}
+	for _, kind := range r.table.Kinds {
+		if err := r.links.CheckSteps(ctx, kind); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // checkTable implements [link.Config.CheckTable]. If the table is wrong, checkTable stops the service for good.
 func (r *run) checkTable(ctx context.Context, kind, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, r.config.HookTimeout)

@@ -25,7 +25,10 @@ func (r *run) workConfig(tableIDs map[string]string) keywork.Config {
 	for _, kind := range r.table.Kinds {
 		// The service may open a State with jobs at any time, but the member announces its labels only when it joins.
 		table := linkedTable{link.Rows{Server: r.links, Kind: kind}, r.front}
-		config.Kinds[kind] = keywork.Kind{TableID: tableIDs[kind], MayHaveJobs: true, Table: table, Marks: table}
+		config.Kinds[kind] = keywork.Kind{
+			TableID: tableIDs[kind], MayHaveJobs: true, Table: table, Marks: table,
+			ComputesDeadlines: table.HasDeadline,
+		}
 	}
 	return config
 }

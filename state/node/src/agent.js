@@ -68,7 +68,7 @@ export class Agent {
    * Connects to the agent, and describes the State. The agent can then call it for a deadline or a job before any
    * request has arrived.
    *
-   * @param {{ table: string, tableId: string, steps: number, hasDeadline: boolean, canSweep: boolean, hasJobs?: boolean, jobs?: string[], policies?: object }} state
+   * @param {{ table: string, tableId: string, steps: number, stepNames: string[], hasDeadline: boolean, canSweep: boolean, hasJobs?: boolean, jobs?: string[], policies?: object }} state
    * @param {Handler} handle gets the agent's calls, except "table" and "ended"
    */
   open(state, handle) {

@@ -46,7 +46,7 @@ export async function openParts(pool, kind, initial, options) {
   if (jobs && messages && reports) runnables?.set(kind, { table, jobs, messages, reports, policies: options.policies });
 
   const ofJobs = options.hasJobs && { hasJobs: true, jobs: [...options.jobs.keys()], policies: Object.fromEntries(options.policies) };
-  const hello = { table: options.table, tableId, steps: shape.schema, hasDeadline, canSweep: true, ...ofJobs };
+  const hello = { table: options.table, tableId, steps: shape.schema, stepNames: shape.stepNames, hasDeadline, canSweep: true, ...ofJobs };
   agent.open(hello, (call, signal) => serveSweep(parts, call) ?? serveAgent(parts, agent.ownerIn(call), call, signal));
 
   function unregister() {

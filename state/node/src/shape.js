@@ -40,6 +40,8 @@ export class Shape {
     this.fields = Array.isArray(value) ? [] : Object.entries(value);
     /** The number of steps. */
     this.schema = this.#steps.length;
+    /** The names of the steps' functions, by which the agent notices a step that has moved. */
+    this.stepNames = this.#steps.map((step) => String(step.name));
     /** Whether this release can give a row a header. Any release keeps the header that a row has. */
     this.hasJobs = jobNames !== undefined;
   }

@@ -58,6 +58,9 @@ class Shape:
         self._defaults: dict[str, Any] = value if isinstance(value, dict) else {}
         self.fields = self._defaults.keys()  # the top-level fields, which each value gets
         self.schema = len(self._steps)
+        # By these names, the agent notices a step that has moved. A lambda's name says nothing.
+        names = (str(getattr(step, "__name__", "")) for step in self._steps)
+        self.step_names = ["" if name == "<lambda>" else name for name in names]
         # Whether this release can give a row a header. Any release keeps the header that a row has.
         self.has_jobs = job_names is not None
 

@@ -58,7 +58,7 @@ type hello struct {
 	Steps                        int
 	HasDeadline, HasThreads      bool
 	HasJobs, CanSweep            bool
-	Jobs                         []string
+	Jobs, StepNames              []string
 	Policies                     map[string]map[string]any
 }
 

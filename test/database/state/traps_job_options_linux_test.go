@@ -17,6 +17,7 @@ var jobOptionTraps = []trap{
 	{"jobs-only-messages", all, keepsUnknownEntries("jobs-only-messages")},
 	{"jobs-no-function", all, refusesToOpen("jobs-no-function", isMisuse+".*(function|callable)")},
 	{"jobs-json-column", onPostgres, jobsInJSONColumn},
+	{"step-names", all, withLink("step-adds-link", helloWithStepNames)},
 	{"jobs-step", all, withLink("jobs-and-step", stepSchedules)},
 	{"jobs-step-failed-alarm", all, withLink("jobs-and-step", stepWithoutAlarm)},
 	{"jobs-list", all, withJobs(listsJobs)},
@@ -30,6 +31,12 @@ func helloWithJobs(d *timed) {
 	got := d.link().hello
 	if !got.HasJobs || got.HasDeadline || !slices.Equal(slices.Sorted(slices.Values(got.Jobs)), []string{"do", "work"}) {
 		d.t.Fatalf("got the hello %+v, want the jobs do and work", got)
+	}
+}
+
+func helloWithStepNames(d *timed) {
+	if got := d.link().StepNames; len(got) != 1 || (got[0] != "addLink" && got[0] != "add_link") {
+		d.t.Fatalf("got the names %q, want that of the step's function", got)
 	}
 }
 

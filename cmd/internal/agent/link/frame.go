@@ -55,6 +55,8 @@ type Hello struct {
 	HasDeadline bool   `json:"hasDeadline"`
 	HasThreads  bool   `json:"hasThreads"` // each call of the agent occupies a thread of the service
 
+	StepNames []string `json:"stepNames,omitempty"` // of the steps' functions
+
 	HasJobs bool     `json:"hasJobs"`        // the State was opened with the option jobs or messages
 	Jobs    []string `json:"jobs,omitempty"` // the names of its jobs
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -33,6 +34,8 @@ type Link struct {
 	close   context.CancelFunc
 	out     chan Frame
 	threads map[string]*threadGroup // by op; nil unless the State HasThreads
+
+	hasCheckedSteps atomic.Bool
 
 	mu    sync.Mutex
 	lastN uint64

@@ -53,6 +53,9 @@ func (s *Server) grant(ctx context.Context, l *Link, call Frame) (Frame, error) 
 			return Frame{}, err
 		}
 	}
+	if err := s.checkSteps(ctx, l); err != nil {
+		return Frame{}, err
+	}
 	timeout := time.After(handOverTime)
 	for {
 		reply, rival := s.tryGrant(l, call)

@@ -23,6 +23,9 @@ func (t Rows) wanted() Wanted { return Wanted{Kind: t.Kind, TakesAlarms: true} }
 // IsOpen reports whether the service has opened such a State.
 func (t Rows) IsOpen() bool { return t.Server.count(t.wanted()) > 0 }
 
+// HasDeadline reports whether the service has opened a State with a deadline.
+func (t Rows) HasDeadline() bool { return t.Server.count(Wanted{Kind: t.Kind, HasDeadline: true}) > 0 }
+
 // ReadMark implements [sweep.Marks].
 func (t Rows) ReadMark(ctx context.Context, name string) (sweep.Row, error) {
 	reply, _, err := t.call(ctx, Frame{Op: OpReadMark, Identity: name})
