@@ -24,7 +24,8 @@ type Store[T any] interface {
 	Write(ctx context.Context, id placement.Identity, epoch placement.Epoch, v T) (stored T, err error)
 	// Preview returns what Write would return for v, and the stored size in bytes, without any I/O.
 	// [State.Batch] calls Preview between two changes, so that the second sees what a write would have left.
-	// If Preview fails, the change that has produced v gets a write of its own.
+	// If Preview fails, the change that has produced v gets a write of its own. A State also calls Preview
+	// to learn whether a write would keep the data of an unexported field.
 	Preview(v T) (stored T, size int, err error)
 	// ID identifies the stored data, or is empty. A copy of that data has the same ID. A member announces the
 	// ID as the value of a label, and [Client.Join] fails if the other members of a kind have another ID,
