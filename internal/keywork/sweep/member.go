@@ -244,6 +244,7 @@ func (s *sweeper) runRound(ctx context.Context) (failures int, example string, _
 func (s *sweeper) sweepPage(ctx context.Context, after string) (Result, error) {
 	return WakePage(ctx, func(scanning context.Context) (Page, error) {
 		page, err := s.Scan(scanning, after)
+		page.isUrgent = s.filter.isQuick
 		if err == nil {
 			page.Needs, err = s.filter.apply(ctx, page.Needs) // a million alarms may take longer than a scan may
 		}

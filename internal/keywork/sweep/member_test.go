@@ -331,11 +331,22 @@ func TestSweepAgain_DiscardsEarlierProgress(t *testing.T) {
 func TestSweepQuickly_BeginsAgainAfterStop(t *testing.T) {
 	runSite(t, `{"cluster":"new"}`, func(s *site) {
 		_, kill := s.joinAnd(0, 1, (*Member).SweepQuickly)
-		time.Sleep(4 * checkInterval)
+		time.Sleep(2 * checkInterval)
 		kill()
 		s.members.Wait()
 		clear(s.wakes)
 		s.join(0, 2)
 		s.wantFinished(testKeys, 2)
+	})
+}
+
+func TestSweepQuickly_DoesNotRestAfterWakes(t *testing.T) {
+	runSite(t, `{"cluster":"new"}`, func(s *site) {
+		began := time.Now()
+		s.joinAnd(0, 1, (*Member).SweepQuickly)
+		s.wantFinished(testKeys, 1)
+		if busy, took := testKeys/urgentWakesMax*wakeTime, time.Since(began); took > busy+time.Second {
+			s.t.Errorf("got a sweep of %v, want about %v", took, busy)
+		}
 	})
 }

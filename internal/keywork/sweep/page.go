@@ -27,6 +27,10 @@ type Page struct {
 	Next  string // the last key of the page, or "" if no page follows
 	// Wake has one of the keys activated, and returns nil once that key has its alarm.
 	Wake func(ctx context.Context, key string) error
+
+	// isUrgent indicates that each key certainly lacks its alarm. To wake those keys is then no more work than their alarms
+	// would have caused, so it earns no rest.
+	isUrgent bool
 }
 
 // Result is the outcome of [WakePage].
@@ -49,18 +53,26 @@ func WakePage(ctx context.Context, scan func(context.Context) (Page, error)) (Re
 	if err != nil {
 		return Result{}, err
 	}
+	worked := time.Since(began)
 
 	keys := make([]string, len(page.Needs))
 	for i, need := range page.Needs {
 		keys[i] = need.Key
 	}
-	outcome := wakeEach(ctx, slices.Values(keys), wakesMax, func(ctx context.Context, key string) error {
+	limit := wakesMax
+	if page.isUrgent {
+		limit = urgentWakesMax
+	}
+	outcome := wakeEach(ctx, slices.Values(keys), limit, func(ctx context.Context, key string) error {
 		if err := page.Wake(ctx, key); err != nil {
 			return fmt.Errorf("key %q: %w", key, err)
 		}
 		return nil
 	})
-	ctxtime.Sleep(ctx, min(time.Since(began), restMax))
+	if !page.isUrgent {
+		worked = time.Since(began)
+	}
+	ctxtime.Sleep(ctx, min(worked, restMax))
 	return Result{Next: page.Next, Rows: page.Rows, Outcome: outcome}, context.Cause(ctx)
 }
 

@@ -14,8 +14,8 @@ const (
 	// wakesMax is how many keys a sweep wakes at a time, if the program has not asked for that sweep. It is half of the
 	// connections that a State uses by default, so that requests continue.
 	wakesMax = 8
-	// requestedWakesMax replaces wakesMax if the program has asked for the sweep, and waits for its end.
-	requestedWakesMax = 16
+	// urgentWakesMax replaces wakesMax if the program waits for the sweep's end, or if the keys certainly lack their alarms.
+	urgentWakesMax = 16
 )
 
 // Outcome counts the keys of a sweep.
@@ -27,7 +27,7 @@ type Outcome struct {
 // WakeRequested calls wake for each key, for a sweep that the program has asked for. It does not rest, unlike
 // [WakePage], because the program has chosen the time. A key that fails does not keep the others from their calls.
 func WakeRequested(ctx context.Context, keys iter.Seq[string], wake func(ctx context.Context, key string) error) Outcome {
-	return wakeEach(ctx, keys, requestedWakesMax, wake)
+	return wakeEach(ctx, keys, urgentWakesMax, wake)
 }
 
 func wakeEach(ctx context.Context, keys iter.Seq[string], limit int, wake func(context.Context, string) error) Outcome {
