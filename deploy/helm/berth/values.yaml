@@ -8,6 +8,7 @@ replicas: 3
 
 # Whether the pods may form a new cluster. They do so only if all of them have empty volumes. Set it
 # to false once the cluster runs, so that the loss of every volume cannot start an empty one.
+# Any helm upgrade that finds a ready server also ends the permission, for as long as the release lasts.
 bootstrap: true
 
 image:

@@ -24,7 +24,7 @@ import (
 const scratchVariable = "DEPLOYTEST_SCRATCH"
 
 // renderingTests need only helm. With -short they run alone, without release files or namespaces.
-const renderingTests = "^TestChart_(InvalidValues|Render|VersionLabel|JobLabel|AllowedHosts|RevocationsBesideCA|MetricsRole|OldDefaults)$"
+const renderingTests = "^TestChart_(InvalidValues|Render|VersionLabel|JobLabel|AllowedHosts|RevocationsBesideCA|MetricsRole|OldDefaults|UpgradeWithdrawsBootstrap)$"
 
 // patience bounds every wait. It is long, so that a loaded machine does not fail a test.
 var patience = 5 * time.Minute

@@ -51,6 +51,20 @@ These templates read the cluster. helm template sees none, and neither does a fi
 {{- end -}}
 
 {{/*
+Not empty if an upgrade has seen a ready server. The StatefulSet's annotation keeps that, because no
+server is ready once all volumes are lost.
+*/}}
+{{- define "berth.hasFormed" -}}
+{{- $installed := include "berth.installed" . | fromJson -}}
+{{- if or (dig "status" "readyReplicas" 0 $installed) (dig "metadata" "annotations" "berth/formed" "" $installed) }}true{{ end -}}
+{{- end -}}
+
+{{/* Not empty if the pods may form a new cluster. */}}
+{{- define "berth.mayBootstrap" -}}
+{{- if and .Values.bootstrap (not (include "berth.hasFormed" .)) }}true{{ end -}}
+{{- end -}}
+
+{{/*
 Fails if the upgrade would stop a ready server while another is down, or would scale down to a
 minority of the ready servers. It takes: context, checksum of the new pods.
 

@@ -9,7 +9,7 @@ data:
   # expect is the number of all pods: a new cluster cannot form while any of them has the old one.
   berth.yaml: |
     {{- include "berth.settings" . | nindent 4 }}
-    {{- if .Values.bootstrap }}
+    {{- if include "berth.mayBootstrap" . }}
     expect: {{ .Values.replicas }}
     {{- end }}
     join:

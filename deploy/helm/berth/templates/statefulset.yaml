@@ -12,6 +12,9 @@ metadata:
   annotations:
     # Tells the next upgrade whether it restarts the pods.
     checksum/pods: {{ quote $checksum }}
+    {{- if include "berth.hasFormed" . }}
+    berth/formed: "true"
+    {{- end }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "berth.name" . }}-headless
