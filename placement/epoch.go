@@ -21,6 +21,10 @@ const (
 	BatchCommandsMax = 1 << epochPlaceBits
 	// GenerationIndexes is the number of log indexes in one recovery generation.
 	GenerationIndexes = uint64(1) << epochIndexBits
+
+	// TestGeneration is the generation of a test's cluster whose epochs are as large as after a restore. It is no sign
+	// of a restore: it exceeds each generation that the clock selects.
+	TestGeneration = 32_000
 )
 
 // MakeEpoch builds an epoch from its parts. It panics if offset or place is out of range, because

@@ -100,7 +100,8 @@ func Own(ctx context.Context, marks Marks, kind string, o Owner, mayTakeOver boo
 
 // own is like Own, and also returns the mark's row.
 func own(ctx context.Context, marks Marks, kind string, o Owner, mayTakeOver bool) (_ Row, unrelated string, _ error) {
-	wasRestored := placement.Epoch(o.Member).Generation() > 0
+	generation := placement.Epoch(o.Member).Generation()
+	wasRestored := generation > 0 && generation != placement.TestGeneration
 	// A write fails if another member's comes first, and the next read finds that member's mark. If all writes fail, the
 	// table discards them.
 	for range 3 {

@@ -160,6 +160,7 @@ func TestContinue_OneMemberSweepsIfNeeded(t *testing.T) {
 		"the same cluster":             {`{"cluster":"new"}`, 1, 0},
 		"a restore":                    {`{"cluster":"old"}`, 1, 1},
 		"a restore during a sweep":     {mark{Cluster: "old", Sweeper: 7, After: []byte("1000")}.String(), 1, 1},
+		"a new table in a fault test":  {``, placement.TestGeneration, 0},
 		"an upgrade":                   {`{}`, 0, 0},
 		"an upgrade after a restore":   {``, 1, 1},
 		"a trigger has set the column": {`["a default"]`, 0, 0},

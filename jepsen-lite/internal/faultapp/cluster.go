@@ -16,6 +16,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/internal/rundir"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 )
 
 const (
@@ -90,6 +91,9 @@ func (c *cluster) startServer(ctx context.Context, config *Config, dir rundir.Di
 	}
 	port := c.ports.First
 	c.address, c.dataDir = loopback(port), filepath.Join(folder, "data")
+	if err := c.createState(ctx, config.Binary); err != nil {
+		return err
+	}
 	server := child.Server{Name: serverName, DataDir: c.dataDir, GRPC: c.address, Raft: loopback(port + 1), HTTP: loopback(port + 2)}
 	args := server.Args("--development", "--advertise", deadHost, "--timing", "local",
 		"--member-ttl", config.Lease.String(), "--read-lease", "1s")
@@ -103,6 +107,17 @@ func (c *cluster) startServer(ctx context.Context, config *Config, dir rundir.Di
 	}
 	c.client, err = lookupclient.Open(lookupclient.Config{Servers: []string{c.address}, ServersOnly: true, Timeout: startTimeout / 2})
 	return err
+}
+
+// createState gives the server a state whose epochs need 63 bits. A service that keeps an epoch in a smaller type would
+// otherwise pass, and fail in production after the first restore.
+func (c *cluster) createState(ctx context.Context, binary string) error {
+	restore := c.processes.command(ctx, serverName, binary, "snapshot", "restore", "--empty", "--holders-ended",
+		"--name", serverName, "--data-dir", c.dataDir, "--above-generation", strconv.Itoa(placement.TestGeneration-1))
+	if output, err := restore.CombinedOutput(); err != nil {
+		return fmt.Errorf("create its state: %w: %s", err, output)
+	}
+	return nil
 }
 
 func (c *cluster) addInstance(ctx context.Context, config *Config, dir rundir.Dir, runID string) error {

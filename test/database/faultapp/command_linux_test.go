@@ -35,6 +35,7 @@ func TestCommand(t *testing.T) {
 		"a wrong write":              wantRejected(flags("--write", "POST /note/{key} {value}"), "--write fails", "check the path"),
 		"a wrong read":               wantRejected(flags("--read", "GET /note/{key}"), "--read does not show the writes", "status 404"),
 		"a wrong token":              wantRejected(flags("--header", "Authorization: Bearer "+token), "status 401", "credentials", "app-1"),
+		"a small epoch":              wantRejected(func(r *rig) []string { return postgresNotes(r, "small-epoch") }, "out of range"),
 		"a failed prepare":           wantRejected(flags("--prepare", "echo no login >&2; false"), "--prepare", "no login"),
 	} {
 		t.Run(name, func(t *testing.T) {

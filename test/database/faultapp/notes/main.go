@@ -5,6 +5,7 @@
 //	check-then-write   one statement checks the epoch, and another updates by the row's ID, as with an ORM
 //	load-before-claim  it reads the row, and then stores its epoch
 //	rows-ignored       it does not notice that the fenced UPDATE has changed no row
+//	small-epoch        the epoch's column has 32 bits
 //	ack-before-write   it saves in the background
 package main
 

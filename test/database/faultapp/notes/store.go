@@ -28,7 +28,11 @@ func openStore(source string) (s *store, err error) {
 		return nil, err
 	}
 	s.db.SetMaxIdleConns(8)
-	_, err = s.db.Exec("CREATE TABLE IF NOT EXISTS notes (id serial PRIMARY KEY, name varchar(200) UNIQUE, epoch bigint, items text)")
+	epochType := "bigint"
+	if *bug == "small-epoch" {
+		epochType = "integer"
+	}
+	_, err = s.db.Exec("CREATE TABLE IF NOT EXISTS notes (id serial PRIMARY KEY, name varchar(200) UNIQUE, epoch " + epochType + ", items text)")
 	return s, err
 }
 
