@@ -35,9 +35,10 @@ func newServerLog(a *cli.App, name string, level hclog.Level, json bool) *server
 		filter = safetext.JSON
 	}
 	logger := func(to io.Writer) hclog.Logger {
-		return hclog.New(&hclog.LoggerOptions{Name: name, Level: level, Output: safetext.Writer{Out: to, Filter: filter}, JSONFormat: json})
+		return hclog.New(&hclog.LoggerOptions{Name: name, Output: safetext.Writer{Out: to, Filter: filter}, JSONFormat: json})
 	}
 	l.server, l.audit = logger(l.serverLines), logger(l.auditLines).Named("audit")
+	l.setLevel(level)
 	l.stderr.OnRecovery = func(dropped uint64) {
 		l.server.Error("log lines were dropped, because the log's reader was too slow or gone",
 			"lines", dropped, "audit_lines_since_start", l.auditLines.Dropped())
@@ -72,9 +73,10 @@ func (l *serverLog) Flush() {
 	l.stdout.Flush()
 }
 
+// setLevel keeps the audit log at info or below, because that is the level of its actions.
 func (l *serverLog) setLevel(level hclog.Level) {
 	l.server.SetLevel(level)
-	l.audit.SetLevel(level)
+	l.audit.SetLevel(min(level, hclog.Info))
 }
 
 // flushingWriter is for the command's final error, after which the process exits.

@@ -41,8 +41,8 @@ func Serve(a *cli.App) *cobra.Command {
 A server with an empty data directory contacts the addresses in --join. If a cluster exists there,
 the server joins it. Otherwise, once --expect servers with empty data directories have found each
 other, they bootstrap a new cluster. After that, the data directory determines the cluster, and
---join only helps to find peers. A --name belongs permanently to its --data-dir: a new disk needs a
-new name.
+--join only helps to find peers. Remove --expect then, or the servers would form an empty cluster if
+all lost their disks. A --name belongs permanently to its --data-dir: a new disk needs a new name.
 
 Use --slot instead of --name if a server must come back by itself after it has lost its disk, as a
 pod does. With each empty data directory it takes a new name, SLOT.SUFFIX, and joins as a non-voter.

@@ -11,6 +11,19 @@ import (
 	"github.com/berth/berth/internal/safetext"
 )
 
+func TestLogger_AuditsAtEachLevel(t *testing.T) {
+	var stderr strings.Builder
+	log := newServerLog(&cli.App{Err: &stderr}, "", hclog.Warn, false)
+	log.audit.Info("first action")
+	log.setLevel(hclog.Error)
+	log.audit.Info("second action")
+	log.server.Warn("a warning")
+	log.Flush()
+	if got := stderr.String(); strings.Count(got, "action") != 2 || strings.Contains(got, "a warning") {
+		t.Errorf("got %q, want only the two actions", got)
+	}
+}
+
 func TestLogger_Neutralized(t *testing.T) {
 	const text = "begin\u202e\x1b[2J\r\u009b\u2066end"
 	for _, format := range []string{"text", "json"} {
