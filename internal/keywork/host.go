@@ -87,7 +87,9 @@ func NewHost(member Member, config Config) *Host {
 	}
 	h.tables.done = make(chan struct{})
 	h.drainEnded, h.endDrain = context.WithCancel(context.Background())
-	h.runner = runner.NewRunner(runner.Config{Deliver: h.deliver, Observe: h.observe, TracerProvider: config.TracerProvider})
+	h.runner = runner.NewRunner(runner.Config{
+		Deliver: h.deliver, Observe: h.observe, OnSeparateTables: h.logSeparateTables, TracerProvider: config.TracerProvider,
+	})
 	return h
 }
 

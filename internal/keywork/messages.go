@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/berth/berth/internal/keywork/jobrow"
+	"github.com/berth/berth/internal/keywork/runner"
 	"github.com/berth/berth/placement"
 )
 
@@ -37,4 +38,10 @@ func (h *Host) Receive(ctx context.Context, key Key, row Row, d jobrow.Delivery)
 		h.logRefusal(id, d.From, ack.Failure)
 	}
 	return ack, err
+}
+
+// logSeparateTables implements [runner.Config.OnSeparateTables].
+func (h *Host) logSeparateTables(kinds runner.KindPair) {
+	const message = "messages go between two tables that have the same ID, so a failover that loses commits can lose or repeat such a message"
+	h.config.Log().Info(message, "kind", kinds.From, "to", kinds.To)
 }

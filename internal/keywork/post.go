@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -198,7 +197,7 @@ func Serve(w http.ResponseWriter, req *http.Request, receive func(ctx context.Co
 	d.From, d.To = SenderOf(req).String(), ReceiverOf(req).String()
 	ack, err := receive(req.Context(), d)
 	if err != nil {
-		ack = jobrow.Ack{Failure: err.Error(), IsHandlerError: errors.As(err, new(*jobrow.HandlerError))}
+		ack = jobrow.FailedAck(err)
 	}
 	// The sender reads only ackBytesMax, and JSON may turn each byte of the text into a six-byte escape.
 	ack.Failure = ack.Failure[:min(len(ack.Failure), ackBytesMax/8)]

@@ -17,6 +17,8 @@ type Delivery struct {
 	// their delivery records.
 	IsForget bool    `json:"isForget,omitempty"`
 	Messages []Entry `json:"messages"` // in the sender's order
+	// Commit is a state of the sender's row that has the messages as they are here. See [Cause].
+	Commit Commit `json:"commit,omitzero"`
 }
 
 // Ack is the receiver's reply to a [Delivery]. The receiver sends it only after its write.
@@ -30,6 +32,20 @@ type Ack struct {
 	Failure string `json:"failure,omitempty"`
 	// IsHandlerError indicates that the failure is a [HandlerError].
 	IsHandlerError bool `json:"isHandlerError,omitempty"`
+	// MissingRow is [MissingCauseError.Row], if that is the failure. It may concern another delivery in the same write.
+	MissingRow string `json:"missingRow,omitempty"`
+	// Commit is a state of the receiver's row that has the delivery records of the applied messages. The receiver has
+	// written it after the delivery's arrival.
+	Commit Commit `json:"commit,omitzero"`
+}
+
+// FailedAck returns the ack for a delivery of which nothing was stored.
+func FailedAck(err error) Ack {
+	ack := Ack{Failure: err.Error(), IsHandlerError: errors.As(err, new(*HandlerError))}
+	if missing, ok := errors.AsType[*MissingCauseError](err); ok {
+		ack.MissingRow = missing.Row
+	}
+	return ack
 }
 
 // Err returns the failure of the next message, or nil.
@@ -45,7 +61,9 @@ func (a Ack) Err() error {
 
 // WaitsForReceiver reports whether the next message has failed without a call of its handler, as when the receiver
 // lacks its name. The receiver's process logs that, because its operators may not see the log of the sender.
-func (a Ack) WaitsForReceiver() bool { return a.Failure != "" && !a.IsHandlerError }
+func (a Ack) WaitsForReceiver() bool {
+	return a.Failure != "" && !a.IsHandlerError && a.MissingRow == ""
+}
 
 // IdentityOf parses the sender or the receiver of a message. It does not validate the result.
 func IdentityOf(text string) placement.Identity {

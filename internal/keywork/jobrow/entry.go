@@ -93,6 +93,8 @@ type Amendment struct {
 	FailedAt int64 `json:"failedAt,omitempty"`
 	Hangs    int   `json:"hangs,omitempty"`
 	Suspects *int  `json:"suspects,omitempty"` // a pointer to zero removes the entry's field
+
+	Cause Cause `json:"cause,omitzero"` // of the write; it is not stored
 }
 
 // RecoveryDelay is the least time between now and a key's alarm. An owner starts due entries by itself, so

@@ -19,6 +19,8 @@ type Header struct {
 	// finished has the tokens of the jobs that their own results have removed since the last write. It is not
 	// stored, and only affects [Header.ChangeTo].
 	finished []string
+	// causes is not stored either: see [Header.Causes].
+	causes []Cause
 }
 
 // HasEntries reports whether the header has a job or a message.
@@ -99,12 +101,16 @@ func (h *Header) Amended(amendments []Amendment) *Header {
 	}
 	next := *h
 	next.entries = make([]*encodedEntry, 0, len(h.entries))
+	next.causes = slices.Clip(h.causes)
 	for _, e := range h.entries {
 		switch a, isAmended := byToken[e.Token]; {
 		case !isAmended:
 			next.entries = append(next.entries, e)
 		case !a.Remove:
 			next.entries = append(next.entries, encodeEntry(a.applyTo(e.Entry)))
+			if a.Cause.Row != "" {
+				next.causes = append(next.causes, a.Cause)
+			}
 		}
 	}
 	return &next

@@ -15,6 +15,8 @@ type Report struct {
 	Removed []string `json:"removed,omitempty"`
 	// Updated is the token of a running job whose handler has stored an update, and so does not hang.
 	Updated string `json:"updated,omitempty"`
+	// Commit is the state of the row after the load or the write. It may be zero unless Put has a message.
+	Commit Commit `json:"commit,omitzero"`
 }
 
 // HeaderChange is the difference between a row's stored header and its next one.
@@ -62,6 +64,6 @@ func (c *HeaderChange) put(e *Entry, needsAlarm bool) {
 // AsStored returns the header as a load would return it after its write. Derive the next header from that.
 func (h *Header) AsStored() *Header {
 	stored := *h
-	stored.finished = nil
+	stored.finished, stored.causes = nil, nil
 	return &stored
 }

@@ -18,11 +18,11 @@ type DeliveryRecord string
 type ApplyMessage func(h *Header, message Entry) (*Header, error)
 
 // Receive applies the messages of a delivery in order, up to the first that is refused or fails. It returns the
-// header with their delivery records. The caller must store that header together with the value, before it sends the
-// ack.
+// header with their delivery records. The caller must store that header together with the value, before it sends an
+// ack that confirms any message, and must then set [Ack.Commit].
 func (h *Header) Receive(d Delivery, apply ApplyMessage) (*Header, Ack) {
 	if d.IsForget {
-		return h.withoutRecords(d.Messages), Ack{Applied: len(d.Messages)}
+		return h.withoutRecords(d), Ack{Applied: len(d.Messages)}
 	}
 	var ack Ack
 	records := slices.Clip(h.records)
@@ -53,18 +53,25 @@ messages:
 	}
 	next := *h
 	next.records = records
-	return &next, ack
+	if len(records) == len(h.records) {
+		return &next, ack
+	}
+	return next.withCause(NewCause(d.Commit, Pending, d.Messages[:ack.Applied])), ack
 }
 
-// withoutRecords forgets the delivery records of messages. It raises the floor to their stamps, so that a late copy of
+// withoutRecords forgets the delivery records of a delivery's messages. It raises the floor to their stamps, so that a late copy of
 // such a message is still refused.
-func (h *Header) withoutRecords(messages []Entry) *Header {
+func (h *Header) withoutRecords(d Delivery) *Header {
 	next := *h
-	forgotten := make(map[DeliveryRecord]bool, len(messages))
-	for _, m := range messages {
+	forgotten := make(map[DeliveryRecord]bool, len(d.Messages))
+	for _, m := range d.Messages {
 		forgotten[DeliveryRecord(m.Token)] = true
 		next.floor = max(next.floor, m.Stamp)
 	}
 	next.records = slices.DeleteFunc(slices.Clone(h.records), func(r DeliveryRecord) bool { return forgotten[r] })
-	return &next
+	if len(next.records) == len(h.records) {
+		return &next
+	}
+	// A sender that has lost the step Sent delivers the message again, and only the delivery record would stop that.
+	return next.withCause(NewCause(d.Commit, Sent, d.Messages))
 }

@@ -23,6 +23,8 @@ import (
 // and it refuses all stamps up to its floor. If the floor refuses a message that is still pending, the sender
 // stores a higher stamp and retries. An earlier owner cannot do that, because it can no longer write. No step
 // needs clocks that agree.
+//
+// Steps 1 to 3 are stored only if the database still has the step before: see [jobrow.Cause].
 
 const (
 	// deliveryMax limits the messages of one delivery.
@@ -60,8 +62,11 @@ func (a *attempt) deliver(ctx context.Context, messages []jobrow.Entry) error {
 	}
 	endSpans(ack, err)
 	if err == nil {
-		if err := a.queue.record(ctx, d, ack); err != nil {
+		if err := a.recordAck(ctx, d, ack); err != nil {
 			return a.failToWrite(ctx, err)
+		}
+		if ack.MissingRow != "" && ack.MissingRow == d.Commit.Row {
+			return a.checkOwnRow(ctx)
 		}
 		if err = ack.Err(); err != nil {
 			a.turnTo(d.Messages[ack.Applied])
@@ -102,7 +107,7 @@ func (q *Queue) deliveryOf(messages []jobrow.Entry) jobrow.Delivery {
 		dueBy := time.Now().Add(forgetDelay / 2).UnixMilli()
 		messages = slices.DeleteFunc(messages, func(m jobrow.Entry) bool { return m.Token != first.Token && m.At > dueBy })
 	}
-	return jobrow.Delivery{From: q.id.String(), To: first.To, IsForget: first.Sent, Messages: messages}
+	return jobrow.Delivery{From: q.id.String(), To: first.To, IsForget: first.Sent, Messages: messages, Commit: q.commitFor(first.To)}
 }
 
 // ackFits reports whether an ack is a possible reply to a delivery: it covers all messages, or says why the
@@ -138,6 +143,9 @@ func (q *Queue) record(ctx context.Context, d jobrow.Delivery, ack jobrow.Ack) e
 	}
 	if len(amendments) == 0 {
 		return nil
+	}
+	if ack.Applied > 0 && !d.IsForget {
+		amendments[0].Cause = jobrow.NewCause(ack.Commit, jobrow.Applied, d.Messages[:ack.Applied])
 	}
 	if err := q.amend(ctx, amendments...); err != nil {
 		return err

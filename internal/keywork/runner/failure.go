@@ -49,6 +49,8 @@ type history struct {
 	// it, and after a wait. If the job then kills its process, finding it takes one more crash. After any write that
 	// has failed, the field is false, so that no side effect repeats while the database is down.
 	mayStartUnrecorded bool
+
+	missing jobrow.Commit // of the receiver of a message, which the sender's table has lacked
 }
 
 func (a *attempt) hasFailed() bool { return a.failedAt != 0 || a.entry.Error != "" }

@@ -74,11 +74,13 @@ type world struct {
 	message  func(r *row, from string, e jobrow.Entry) error
 	deliver  func(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error)
 
-	policy         jobrow.Policy        // of each job
-	tracerProvider trace.TracerProvider // of the next runner
+	hasTablePerKind bool                 // all with the same ID
+	policy          jobrow.Policy        // of each job
+	tracerProvider  trace.TracerProvider // of the next runner
 
 	faultPercent atomic.Int64 // of each kind of fault
 	isDown       atomic.Bool  // the database
+	failovers    atomic.Int64 // that have lost commits
 	writeTime    time.Duration
 	amends       atomic.Int64 // calls of Row.Amend that have reached the database
 
@@ -87,8 +89,10 @@ type world struct {
 	queues   []*Queue
 	random   *rand.Rand
 	rows     map[string]row
+	undo     []earlierRow      // one for each commit
 	owners   map[string]*owner // the latest of each key
 	attempts []Attempt
+	separate []KindPair             // the argument of each Config.OnSeparateTables
 	drops    map[string]dropOutcome // by token
 	moves    []time.Time            // the argument of each Key.Move
 }
@@ -111,7 +115,8 @@ func (w *world) newRunner() *Runner {
 		Deliver: func(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) { return w.deliver(ctx, d) },
 		Observe: func(a Attempt) { w.locked(func() { w.attempts = append(w.attempts, a) }) },
 
-		TracerProvider: w.tracerProvider,
+		OnSeparateTables: func(kinds KindPair) { w.locked(func() { w.separate = append(w.separate, kinds) }) },
+		TracerProvider:   w.tracerProvider,
 	})
 }
 
@@ -190,20 +195,25 @@ func (w *world) observed(result Result) (list []Attempt) {
 	return slices.DeleteFunc(list, func(a Attempt) bool { return a.Result != result })
 }
 
-// commit stores a row, unless another write or a new owner has come first.
-func (w *world) commit(key string, r row) (ok bool) {
-	w.locked(func() {
-		if old := w.rows[key]; old.epoch == r.epoch && old.version+1 == r.version {
-			w.rows[key], ok = r, true
-		}
-	})
-	return ok
+// commit stores a row, unless another write or a new owner has come first, or a cause is missing.
+func (w *world) commit(key string, r row, causes []jobrow.Cause) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if old := w.rows[key]; old.epoch != r.epoch || old.version+1 != r.version {
+		return errOutage
+	}
+	if err := w.findCauses(key, causes); err != nil {
+		return err
+	}
+	w.setRow(key, r)
+	return nil
 }
 
 // arrive passes a delivery to the receiver's owner.
 func (w *world) arrive(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, error) {
 	var ack jobrow.Ack
-	err := w.owner(d.To).write(ctx, func(r *row) {
+	o := w.owner(d.To)
+	err := o.write(ctx, func(r *row) {
 		var next *jobrow.Header
 		next, ack = r.header.Receive(d, func(h *jobrow.Header, e jobrow.Entry) (*jobrow.Header, error) {
 			r.header = *h
@@ -213,8 +223,11 @@ func (w *world) arrive(ctx context.Context, d jobrow.Delivery) (jobrow.Ack, erro
 			r.received = append(r.received, jobrow.Delivery{From: d.From, Messages: []jobrow.Entry{e}})
 			return new(r.header), nil
 		})
-		r.header = *next
+		r.header, ack.Commit = *next, o.commitOf(r.version+1)
 	})
+	if errors.As(err, new(*jobrow.MissingCauseError)) {
+		return jobrow.FailedAck(err), nil
+	}
 	return ack, err
 }
 
@@ -227,8 +240,9 @@ type owner struct {
 	ctx   context.Context
 	stop  context.CancelFunc
 
-	turn chan struct{}
-	copy *row // nil until the next load; guarded by turn
+	turn      chan struct{}
+	copy      *row // nil until the next load; guarded by turn
+	confirmed int  // the version of the last load or write; guarded by turn
 }
 
 // owner returns the latest owner of a key.
@@ -271,7 +285,7 @@ func (w *world) change(key string, change func(*row)) {
 // alarm does what a store does for an alarm.
 func (o *owner) alarm() {
 	_ = o.inTurn(o.ctx, func() error {
-		o.queue.Report(jobrow.Report{IsWhole: true, Put: o.copy.header.Entries()})
+		o.report(jobrow.Report{IsWhole: true, Put: o.copy.header.Entries()})
 		return o.store(func(*row) {})
 	})
 }
@@ -297,13 +311,17 @@ func (o *owner) load() error {
 	w.locked(func() {
 		r = w.rows[o.key]
 		r.epoch = max(r.epoch, o.epoch)
-		w.rows[o.key] = r
+		w.setRow(o.key, r)
 	})
 	if r.epoch != o.epoch || w.isDown.Load() {
 		return errOutage
 	}
+	if r.version < o.confirmed {
+		o.end()
+		return errOutage
+	}
 	o.copy = &r
-	o.queue.Report(jobrow.Report{IsWhole: true, Put: r.header.Entries()})
+	o.report(jobrow.Report{IsWhole: true, Put: r.header.Entries()})
 	return nil
 }
 
@@ -315,7 +333,7 @@ func (o *owner) write(ctx context.Context, change func(*row)) error {
 func (o *owner) store(change func(*row)) error {
 	w, old, next := o.world, *o.copy, o.copy.clip()
 	change(&next)
-	report := old.header.ChangeTo(&next.header).Report
+	report, causes := old.header.ChangeTo(&next.header).Report, next.header.Causes()
 	next.header = *next.header.AsStored()
 	next.version++
 	o.copy = nil
@@ -327,13 +345,22 @@ func (o *owner) store(change func(*row)) error {
 	case w.isDown.Load(), w.fault():
 		return errOutage
 	case w.fault():
-		time.AfterFunc(w.upTo(3*time.Second), func() { w.commit(o.key, next) })
+		failovers := w.failovers.Load()
+		time.AfterFunc(w.upTo(3*time.Second), func() {
+			if w.failovers.Load() == failovers { // an abandoned statement ends with its server
+				_ = w.commit(o.key, next, causes)
+			}
+		})
 		return errOutage
-	case !w.commit(o.key, next), w.fault():
+	}
+	if err := w.commit(o.key, next, causes); err != nil {
+		return err
+	}
+	if w.fault() {
 		return errOutage
 	}
 	o.copy = &next
-	o.queue.Report(report)
+	o.report(report)
 	return nil
 }
 

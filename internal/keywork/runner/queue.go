@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -33,9 +34,10 @@ type Queue struct {
 	mu           sync.Mutex
 	entries      map[string]*entry // by token
 	routes       map[route]*sequence
-	deliveries   int // the attempts of routes that have begun, and not ended
-	plans        int // counts the calls of plan, so that tests can limit them
-	stuckEntries int // counts the entries with a stuckCause
+	commit       jobrow.Commit // of the latest report that has one
+	deliveries   int           // the attempts of routes that have begun, and not ended
+	plans        int           // counts the calls of plan, so that tests can limit them
+	stuckEntries int           // counts the entries with a stuckCause
 	drain        keyDrain
 	writes       pendingWrites
 	repair       *repair // nil unless an operator's repair is running
@@ -88,6 +90,7 @@ func (q *Queue) Report(report jobrow.Report) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.repair.observe(report)
+	q.commit = cmp.Or(report.Commit, q.commit)
 	q.apply(report)
 	if e := q.entries[report.Updated]; e != nil && e.sequence.handler != nil {
 		select {

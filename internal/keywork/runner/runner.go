@@ -100,6 +100,8 @@ type Config struct {
 	Deliver Deliver
 	// Observe is called at the end of each attempt. It must not block.
 	Observe func(Attempt)
+	// OnSeparateTables is called once for two kinds whose messages go without causes: see causes.go. It may be nil.
+	OnSeparateTables func(KindPair)
 	// TracerProvider receives the spans of the attempts. It may be nil.
 	TracerProvider trace.TracerProvider
 }
@@ -113,6 +115,8 @@ type Runner struct {
 	suspects      suspects
 	stuck         stuckKeys
 	tracer        trace.Tracer // may be nil
+
+	separateTables sync.Map // has a KindPair as each key
 
 	mu      sync.Mutex
 	queues  map[placement.Identity]*Queue // the latest of each key, until it is closed

@@ -50,5 +50,8 @@ func (w *world) dropAndRecord(o *owner, e jobrow.Entry) {
 
 func (w *world) dropOf(token string) (outcome dropOutcome) {
 	w.locked(func() { outcome = w.drops[token] })
+	if outcome == dropped && w.failovers.Load() > 0 {
+		return maybeDropped
+	}
 	return outcome
 }

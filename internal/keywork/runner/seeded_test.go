@@ -20,7 +20,9 @@ var seededKeys = []string{"cart/1", "cart/2", "wallet/1"}
 // first. A stored message changes its receiver exactly once, in its sender's order. An
 // operator's retries change nothing of that. A dropped job stores no result, and a dropped message is
 // applied at most once.
-func TestSeeded(t *testing.T) {
+func TestSeeded(t *testing.T) { runSeeded(t, (*world).step) }
+
+func runSeeded(t *testing.T, step func(*world)) {
 	seed := testseed.Get(t)
 	var results, messages, drops int
 	for round := range uint64(longtest.Rounds(1000, 40)) {
@@ -31,7 +33,7 @@ func TestSeeded(t *testing.T) {
 			w.drops = map[string]dropOutcome{}
 			go w.ringAlarms()
 			for range 80 {
-				w.step()
+				step(w)
 				time.Sleep(w.upTo(time.Second))
 			}
 			w.faultPercent.Store(0)
@@ -42,6 +44,7 @@ func TestSeeded(t *testing.T) {
 				results, messages = results+len(w.row(key).results), messages+len(w.row(key).received)
 			}
 			drops += len(w.drops)
+			want(w, "the kinds that were taken to have separate tables", fmt.Sprint(w.separate), "[]")
 		})
 	}
 	if t.Logf("%d results, %d messages and %d drops", results, messages, drops); results == 0 || messages == 0 || drops == 0 {
@@ -162,7 +165,10 @@ func (w *world) checkMessages(receiver string) {
 	r := w.row(receiver)
 	// The drop of a message whose delivery record cannot be ended leaves that delivery record.
 	isDropped := func(token string) bool { return w.dropOf(token) != notDropped }
-	want(w, "the records of "+receiver, len(slices.DeleteFunc(slices.Clone(r.inbox().Records), isDropped)), 0)
+	// So does a database that loses the write which has ended one.
+	if w.failovers.Load() == 0 {
+		want(w, "the records of "+receiver, len(slices.DeleteFunc(slices.Clone(r.inbox().Records), isDropped)), 0)
+	}
 	for _, sender := range seededKeys {
 		var sent, received []string
 		for _, m := range w.row(sender).sent {

@@ -195,6 +195,18 @@ var messageRules = []jobRule{
 		"../jobrow/header_receive.go", "return forgotten[r]", "return false",
 	},
 	{
+		"credit-without-debit", "a receiver applies a message that the database has lost", "TestSeededFailovers",
+		"../jobrow/header_receive.go", "next.withCause(NewCause(d.Commit, Pending, d.Messages[:ack.Applied])), ack", "&next, ack",
+	},
+	{
+		"debit-without-credit", "a sender finishes a message whose change the database has lost", "TestSeededFailovers",
+		"delivery.go", "if ack.Applied > 0 && !d.IsForget {", "if false {",
+	},
+	{
+		"forgotten-too-early", "a receiver forgets a message whose sender has lost that it is sent", "TestSeededFailovers",
+		"../jobrow/header_receive.go", "next.withCause(NewCause(d.Commit, Sent, d.Messages))", "&next",
+	},
+	{
 		"message-overtakes", "a message is applied although an earlier one has failed", "TestSeeded",
 		"../jobrow/header_receive.go", "new(*HandlerError))\n\t\t\t\tbreak messages", "new(*HandlerError))\n\t\t\t\tcontinue",
 	},
@@ -283,7 +295,7 @@ var postRules = []jobRule{
 	},
 	{
 		"ack-despite-failed-write", "a receiver acknowledges messages that it has not stored", "TestPost_FailedWriteAppliesNothing",
-		"post.go", "jobrow.Ack{Failure: err.Error(),", "jobrow.Ack{Applied: ack.Applied, Failure: err.Error(),",
+		"post.go", "ack = jobrow.FailedAck(err)", "ack.Failure = jobrow.FailedAck(err).Failure",
 	},
 	{
 		"delivery-escapes-html", "escapes make a delivery too large to arrive", "TestPost_DeliversFullHeader",
