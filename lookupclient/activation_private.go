@@ -27,6 +27,10 @@ func (p privateActivation) StopBegun() <-chan struct{} { return p.a.gate.Closing
 // LeaseLeft is [Activation.LeaseLeft].
 func (p privateActivation) LeaseLeft() time.Duration { return p.a.LeaseLeft() }
 
+// Discard stops an activation whose row has lost a confirmed write. Unlike [Activation.Stop], it gives the running jobs
+// no time, because they can store no result.
+func (p privateActivation) Discard() { p.a.requestStop(ErrStopped) }
+
 // AddSockets changes the number of the activation's upgraded connections, such as WebSockets. A stop closes
 // them, so the default of [Kind.IdleTimeout] does not stop an activation that has any.
 func (p privateActivation) AddSockets(delta int32) { p.a.sockets.Add(delta) }

@@ -76,6 +76,11 @@ func newStateKind(k Kind, host *activationHost) *stateKind {
 // stateHost is all that a State needs of one activation, besides the exported methods of [Activation].
 type stateHost struct{ a *Activation }
 
+// isForDevelopment reports whether the activation belongs to a unit test, or to a cluster for development.
+func (h stateHost) isForDevelopment() bool {
+	return !h.a.hasMember() || h.a.host().workHost().IsForDevelopment()
+}
+
 // writeLifetime returns the context whose end cancels a write. ctx is the context of the write's caller.
 func (h stateHost) writeLifetime(ctx context.Context) context.Context {
 	// Kind.Deactivate may still write, although the activation's own context is already canceled.

@@ -112,6 +112,7 @@ func (m *Member) startStoredWork(ctx context.Context) error {
 	err := m.work.CheckTables(checking)
 	if err == nil {
 		go m.work.Run(m.ctx)
+		m.watchHistories()
 		return nil
 	}
 

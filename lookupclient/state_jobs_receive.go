@@ -22,7 +22,7 @@ var errNothingApplied = errors.New("the delivery has applied no message")
 // docs/internals/jobs.md explains why that is safe.
 func (j *keyJobs[T]) Receive(ctx context.Context, d jobrow.Delivery) (ack jobrow.Ack, err error) {
 	_, err = j.cell.state.batch(ctx, j.cell.activation, func(v *T, h *jobrow.Header) (*jobrow.Header, error) {
-		isChanged := d.IsForget
+		isChanged := d.IsForget || d.NeedsWrite
 		h, ack = h.Receive(d, func(h *jobrow.Header, message jobrow.Entry) (*jobrow.Header, error) {
 			after, next, err := j.applyMessage(*v, h, d, message)
 			if err == nil {
@@ -40,8 +40,9 @@ func (j *keyJobs[T]) Receive(ctx context.Context, d jobrow.Delivery) (ack jobrow
 	})
 	// If the delivery has seen an earlier change of its batch whose write has failed, the error is that write's.
 	if errors.Is(err, errNothingApplied) {
-		return ack, nil
+		err = nil
 	}
+	ack.Commit = j.commit()
 	return ack, err
 }
 

@@ -3,6 +3,7 @@ package lookupclient
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -114,9 +115,15 @@ func (j *keyJobs[T]) record(h *jobrow.Header, report jobrow.Report) {
 		j.queue = j.cell.host.newQueue(j)
 	}
 	if j.queue != nil { // an activation without a member has no queue
+		if slices.ContainsFunc(report.Put, func(e jobrow.Entry) bool { return e.IsMessage() }) {
+			report.Commit = j.commit()
+		}
 		j.queue.Report(report)
 	}
 }
+
+// commit returns the state of the row after its last load or successful write.
+func (j *keyJobs[T]) commit() jobrow.Commit { return j.binding.Commit(&j.cell.confirmed) }
 
 // jobsAlarm returns the time of the alarm that the stored entries need, or the zero time.
 func (c *stateCell[T]) jobsAlarm() (time.Time, error) {

@@ -42,6 +42,8 @@ type anyStateCell interface {
 	jobsAlarm() (time.Time, error)
 	// jobRow returns nil unless the State has jobs or messages.
 	jobRow() keywork.Row
+	// confirmedRows returns what the database has confirmed to the activation.
+	confirmedRows() *jobhook.Confirmed
 }
 
 // stateKind is what the activations of one kind with a State share on one member. It is safe for concurrent use.

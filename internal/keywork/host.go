@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -66,6 +67,8 @@ type Host struct {
 	lost   lostWrites
 
 	signals map[string]kindSignals // by kind; the map does not change
+
+	isForDevelopment atomic.Bool
 
 	labels  map[string]string
 	sendErr error // why the member cannot send messages, or nil

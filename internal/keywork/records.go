@@ -43,6 +43,7 @@ func (h *Host) checkRecords(ctx context.Context, kind, id string) error {
 	case err != nil:
 		return fmt.Errorf("get the ID of the table of the kind %s: %w", kind, err)
 	case record.Development:
+		h.isForDevelopment.Store(true)
 		return nil
 	case record.Id != "" && record.Id != id:
 		return otherTableError(kind, id, record.Id)
@@ -60,6 +61,9 @@ func (h *Host) checkRecords(ctx context.Context, kind, id string) error {
 	}
 	return nil
 }
+
+// IsForDevelopment reports whether the check of the tables has found a cluster for development.
+func (h *Host) IsForDevelopment() bool { return h.isForDevelopment.Load() }
 
 // checkMark fails if a kind's rows belong to an unrelated cluster, and otherwise makes the mark name this cluster.
 //

@@ -78,11 +78,11 @@ func isKeyOfDialer(key any) bool {
 // returns the reason for the log.
 func (g *groupGuard) findObstacle(ctx context.Context) (string, error) {
 	return sqlpool.Run(ctx, g.db, func(c sqlpool.Conn) (string, error) {
-		if !c.IsPlainPostgres {
+		if !c.IsPlain {
 			return reasonWrapper, nil
 		}
 		var isPlain bool
-		if err := c.QueryRow(ctx, g.table.inGroupStatement(groupCheck)).Scan(&isPlain); err != nil || isPlain {
+		if err := c.QueryRow(ctx, g.table.rename(groupCheck)).Scan(&isPlain); err != nil || isPlain {
 			return "", err
 		}
 		return reasonTable, nil

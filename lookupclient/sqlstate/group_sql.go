@@ -1,6 +1,7 @@
 package sqlstate
 
 import (
+	"fmt"
 	"strings"
 )
 
@@ -13,11 +14,6 @@ import (
 // No two of them can deadlock. They skip the rows that are locked. Only an insert waits, for another
 // insert of the same identity. Inserts come first, and all processes make them in the same order.
 // lock_timeout limits that wait, and any that an application's trigger or index adds.
-
-// inGroupStatement returns one of these statements for the table.
-func (t *table) inGroupStatement(statement string) string {
-	return strings.ReplaceAll(statement, defaultTable, postgres.quote+t.name+postgres.quote)
-}
 
 // isPlainTable is true if nothing in the database runs for each statement or transaction on the table. A foreign key
 // has triggers, a view has a rule, and a further column can have a default such as now().
@@ -42,10 +38,26 @@ func withTableCheck(statement string) string {
 	return strings.Replace(statement, tableCheck, condition, 1)
 }
 
+// rowCheck marks the places of a further condition, without which a row stays as it is.
+const rowCheck = "/* row check */"
+
+// withCauses returns a statement of writes that also takes their causes.
+func withCauses(statement string) string {
+	return strings.Replace(statement, rowCheck, `AND input.n <> ALL (ARRAY(`+fmt.Sprintf(missingCauses, "$2")+`))`, 1)
+}
+
+// withOwnID returns a statement of claims that changes no row of another table.
+func withOwnID(statement string, own *ownTable) string {
+	if !own.isChecked() {
+		return statement
+	}
+	return strings.ReplaceAll(statement, rowCheck, own.inStatement(`AND EXISTS (SELECT %s)`))
+}
+
 // groupInput starts the statements that change rows. n is a row's position in the array.
 const groupInput = `WITH input AS (
-	SELECT * FROM ROWS FROM (json_to_recordset($1::text::json) AS (identity text, epoch bigint, version bigint, value text))
-		WITH ORDINALITY AS t (identity, epoch, version, value, n)
+	SELECT * FROM ROWS FROM (json_to_recordset($1::text::json) AS (identity text, epoch bigint, version bigint, confirmed bigint, value text))
+		WITH ORDINALITY AS t (identity, epoch, version, confirmed, value, n)
 	WHERE (SELECT set_config('lock_timeout', '50ms', true)) IS NOT NULL ` + tableCheck + `
 )`
 
@@ -68,7 +80,7 @@ func groupWriteFor(schema int) string {
 
 // groupWrite returns a verdict for each row.
 const groupWrite = groupInput + `, locked AS (
-	SELECT input.*, (stored.epoch = input.epoch AND stored.version < input.version)::int AS passes
+	SELECT input.*, (stored.epoch = input.epoch AND stored.version < input.version AND stored.version >= input.confirmed ` + rowCheck + `)::int AS passes
 	FROM input, LATERAL ` + lockRow + ` AS stored
 ), changed AS (
 	UPDATE berth_state AS target SET value = locked.value, version = locked.version
@@ -80,11 +92,11 @@ SELECT string_agg(CASE` + groupVerdicts
 // groupClaim returns a verdict for each row. The first WHEN runs all inserts, before a row is locked.
 const groupClaim = groupInput + `, inserted AS (
 	INSERT INTO berth_state (identity, epoch, version)
-	SELECT identity, epoch, 0 FROM input WHERE ` + rowExists + ` IS NULL ORDER BY identity COLLATE "C"
+	SELECT identity, epoch, 0 FROM input WHERE ` + rowExists + ` IS NULL ` + rowCheck + ` ORDER BY identity COLLATE "C"
 	ON CONFLICT (identity) DO NOTHING
 	RETURNING identity, value IS NULL AND version = 0 AS is_empty
 ), locked AS (
-	SELECT input.*, (stored.epoch < input.epoch)::int AS passes
+	SELECT input.*, (stored.epoch < input.epoch ` + rowCheck + `)::int AS passes
 	FROM input, LATERAL ` + lockRow + ` AS stored
 ), changed AS (
 	UPDATE berth_state AS target SET epoch = locked.epoch
@@ -120,8 +132,9 @@ WHERE true ` + tableCheck
 
 // groupRow is an element of these statements' JSON arrays.
 type groupRow struct {
-	Identity string  `json:"identity"`
-	Epoch    int64   `json:"epoch"`
-	Version  int64   `json:"version,omitempty"`
-	Value    *string `json:"value,omitempty"`
+	Identity  string  `json:"identity"`
+	Epoch     int64   `json:"epoch"`
+	Version   int64   `json:"version,omitempty"`
+	Confirmed int64   `json:"confirmed"`
+	Value     *string `json:"value,omitempty"`
 }

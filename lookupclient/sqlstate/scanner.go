@@ -14,24 +14,15 @@ import (
 )
 
 // tableScanner implements [jobhook.Scanner]. A mark is a row with the epoch 0, so the ordinary statements fit it.
+// It belongs in the table whose ID Open has read, even if the pool has a table for each tenant.
 type tableScanner struct {
 	db    *sqlpool.DB
 	table *table
-	// opened has the values of the context of Open. A pool may choose a tenant's table by those, and a mark belongs in the
-	// table whose ID Open has read.
-	opened context.Context
+	*history
 }
-
-// valuesContext is a context with the values of another.
-type valuesContext struct {
-	context.Context
-	values context.Context
-}
-
-func (c valuesContext) Value(key any) any { return c.values.Value(key) }
 
 func (s tableScanner) ReadMark(ctx context.Context, name string) (sweep.Row, error) {
-	ctx = valuesContext{ctx, s.opened}
+	ctx = valuesWithin(ctx, s.own.values)
 	if err := s.db.Exec(ctx, s.table.claim, s.table.claimArgs(name, 0)...); err != nil {
 		return sweep.Row{}, err
 	}
@@ -43,10 +34,10 @@ func (s tableScanner) ReadMark(ctx context.Context, name string) (sweep.Row, err
 }
 
 func (s tableScanner) WriteMark(ctx context.Context, name string, row sweep.Row) (isWritten bool, _ error) {
-	ctx = valuesContext{ctx, s.opened}
+	ctx = valuesWithin(ctx, s.own.values)
 	value, next := sql.NullString{String: row.Value, Valid: true}, row.Version+1
 	rows, err := sqlpool.Run(ctx, s.db, func(c sqlpool.Conn) (int64, error) {
-		return c.Exec(ctx, s.table.write, value, next, name, int64(0), next)
+		return c.Exec(ctx, s.table.write, value, next, name, int64(0), next, row.Version)
 	})
 	return rows == 1, err
 }

@@ -2,7 +2,6 @@ package sqlstate
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -38,8 +37,9 @@ func (w *watchedRows) claim(ctx context.Context, id placement.Identity, epoch pl
 	return isEmpty, w.record(err)
 }
 
-func (w *watchedRows) write(ctx context.Context, id placement.Identity, epoch placement.Epoch, value sql.NullString) error {
-	return w.record(w.rowAccess.write(ctx, id, epoch, value))
+func (w *watchedRows) write(ctx context.Context, row rowWrite) (version int64, err error) {
+	version, err = w.rowAccess.write(ctx, row)
+	return version, w.record(err)
 }
 
 func (w *watchedRows) record(err error) error {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/keywork"
+	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/lookuptest"
@@ -67,7 +68,9 @@ type notary struct {
 
 func newNotary(t *testing.T, sub subject) *notary {
 	n := &notary{t: t, site: newSite(t, sub)}
-	n.cluster = lookuptest.Start(t, lookuptest.Config{Servers: 1, MemberTTL: time.Minute})
+	config := lookuptest.Config{Servers: 1, MemberTTL: time.Minute}
+	private.Of(&config).SetProduction()
+	n.cluster = lookuptest.Start(t, config)
 	n.lister = n.open()
 	return n
 }

@@ -27,7 +27,7 @@ type jobRow struct {
 	run  func(t *testing.T, k *noteKey)
 }
 
-// storeRows depend on what a database stores, and need no backoff or alarm.
+// storeRows depend on what a database stores, and need no long wait.
 var storeRows = []jobRow{
 	{"result", testJobResult},
 	{"other-writes-keep-jobs", testOtherWritesKeepJobs},
@@ -36,6 +36,13 @@ var storeRows = []jobRow{
 	{"once", testJobOfOnce},
 	{"list", testListOfJobs},
 	{"messages", testMessages},
+	{"write-on-lost-write", testWriteOnLostWrite},
+	{"lost-debit", testLostDebit},
+	{"lost-credit", testLostCredit},
+	{"lost-sent", testLostSent},
+	{"cause-of-moved-sender", testCauseOfMovedSender},
+	{"read-of-lost-write", testReadOfLostWrite},
+	{"replaced-table", testReplacedTable},
 }
 
 // timedRows need virtual time.
@@ -80,6 +87,7 @@ var releaseRows = []jobRow{
 	{"rollback", testJobsInRollback},
 	{"alarm-in-rollback", testAlarmOutlastsRollback},
 	{"timeouts", testJobsAndTimeouts},
+	{"report-of-lost-writes", testReportOfLostWrites},
 	{"own-alarm", testOwnAlarm},
 	{"no-service", testJobsWithoutService},
 }

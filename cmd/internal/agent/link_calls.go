@@ -90,6 +90,9 @@ func (r *run) handleLinkCall(ctx context.Context, from *link.Link, call link.Fra
 		return link.Frame{}, nil
 	case link.OpOutlast:
 		return link.Frame{}, r.outlast(ctx, id, call.Epoch)
+	case link.OpRelease:
+		r.release(id, call.Epoch)
+		return link.Frame{}, nil
 	case link.OpSweep:
 		sweeper := from.Hello
 		sweeper.TableID = call.TableID

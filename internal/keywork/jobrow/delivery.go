@@ -19,6 +19,9 @@ type Delivery struct {
 	Messages []Entry `json:"messages"` // in the sender's order
 	// Commit is a state of the sender's row that has the messages as they are here. See [Cause].
 	Commit Commit `json:"commit,omitzero"`
+	// NeedsWrite makes the receiver write its row even if it has all the messages. The sender's table has lacked the
+	// commit of an earlier ack.
+	NeedsWrite bool `json:"needsWrite,omitempty"`
 }
 
 // Ack is the receiver's reply to a [Delivery]. The receiver sends it only after its write.
@@ -34,8 +37,7 @@ type Ack struct {
 	IsHandlerError bool `json:"isHandlerError,omitempty"`
 	// MissingRow is [MissingCauseError.Row], if that is the failure. It may concern another delivery in the same write.
 	MissingRow string `json:"missingRow,omitempty"`
-	// Commit is a state of the receiver's row that has the delivery records of the applied messages. The receiver has
-	// written it after the delivery's arrival.
+	// Commit is a state of the receiver's row that has the delivery records of the applied messages.
 	Commit Commit `json:"commit,omitzero"`
 }
 

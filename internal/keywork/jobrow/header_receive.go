@@ -18,8 +18,8 @@ type DeliveryRecord string
 type ApplyMessage func(h *Header, message Entry) (*Header, error)
 
 // Receive applies the messages of a delivery in order, up to the first that is refused or fails. It returns the
-// header with their delivery records. The caller must store that header together with the value, before it sends an
-// ack that confirms any message, and must then set [Ack.Commit].
+// header with their delivery records. The caller must store that header together with the value, before it sends the
+// ack, and must then set [Ack.Commit].
 func (h *Header) Receive(d Delivery, apply ApplyMessage) (*Header, Ack) {
 	if d.IsForget {
 		return h.withoutRecords(d), Ack{Applied: len(d.Messages)}

@@ -52,8 +52,8 @@ func (a *attempt) checkOwnRow(ctx context.Context) error {
 	return nil
 }
 
-// recordAck is [Queue.record] for an ack that may refer to another table. A receiver writes its row for each ack that
-// confirms a message, even a repeated one. So the next attempt shows whether a missing commit was lost.
+// recordAck is [Queue.record] for an ack that may refer to another table. If the ack's commit is missing, the next delivery
+// makes the receiver write, which shows whether that commit was lost.
 func (a *attempt) recordAck(ctx context.Context, d jobrow.Delivery, ack jobrow.Ack) error {
 	if ack.Commit.Follows(a.missing) {
 		a.queue.recordSeparateTables(d.To)

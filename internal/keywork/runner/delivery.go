@@ -54,6 +54,7 @@ var errInvalidAck = errors.New("the receiver's reply does not fit the delivery")
 // deliver makes one attempt to deliver the first messages of a route.
 func (a *attempt) deliver(ctx context.Context, messages []jobrow.Entry) error {
 	d := a.queue.deliveryOf(messages)
+	d.NeedsWrite = a.missing.Row != ""
 	endSpans := a.queue.traceDelivery(ctx, d)
 	ack, err := a.queue.runner.send(ctx, d, a.hasFailed())
 	if err == nil && !ackFits(ack, d) {

@@ -28,6 +28,8 @@ var ErrUnbound = errors.New("jobs and messages need the Store of package sqlstat
 // Table is the side of one Store of package sqlstate. Its address identifies that Store. The zero value is ready
 // to use, and it is safe for concurrent use.
 type Table struct {
+	ID string // of the table in the database; it may be empty
+
 	hasBoundRows atomic.Bool // by a State with jobs, which binds each of its rows
 
 	// A State without jobs binds only the rows that have a header. Its other writes need no context.

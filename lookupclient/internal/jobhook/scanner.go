@@ -10,6 +10,7 @@ import (
 // Scanner is what a sweep and the command berth job need of a State's table, which may have several kinds.
 type Scanner interface {
 	sweep.Marks
+	History
 	// Scan reads the page of a kind's rows that follows a key, or the first page. It claims no row, and decodes no
 	// value. next is the page's last key, or "" if no page follows.
 	Scan(ctx context.Context, kind, after string) (rows []ScannedRow, next string, _ error)

@@ -68,7 +68,8 @@ export class Agent {
    * Connects to the agent, and describes the State. The agent can then call it for a deadline or a job before any
    * request has arrived.
    *
-   * @param {{ table: string, tableId: string, steps: number, stepNames: string[], hasDeadline: boolean, canSweep: boolean, hasJobs?: boolean, jobs?: string[], policies?: object }} state
+   * @param {{ table: string, tableId: string, steps: number, stepNames: string[], hasDeadline: boolean, canSweep: boolean,
+   *   watchesDatabase: boolean, hasJobs?: boolean, jobs?: string[], policies?: object }} state
    * @param {Handler} handle gets the agent's calls, except "table" and "ended"
    */
   open(state, handle) {
@@ -144,6 +145,16 @@ export class Agent {
   }
 
   /**
+   * Stops a key at once, and reports whether the agent has understood that.
+   *
+   * @param {Owner} owner
+   */
+  async release(owner) {
+    const reply = await this.#session?.link.callInBackground({ op: "release", ...this.#fieldsOf(owner) });
+    return reply !== undefined && !reply.error;
+  }
+
+  /**
    * Returns once a key has begun to stop, or with an error once the link has closed.
    *
    * @param {Owner} owner a key that this State has read, so that it has a link
@@ -200,7 +211,7 @@ export class Agent {
     if (call.op !== "ended") return this.#handle(call, signal);
     const { identity, epoch } = this.ownerIn(call);
     raiseEnded(session, epoch);
-    this.#copies.drop(identity);
+    this.#copies.end(identity);
     this.onEnded(identity);
     return {};
   }

@@ -18,8 +18,24 @@ export class Copies {
   /** @type {Map<string, Copy>} */
   #old = new Map();
   #youngBytes = 0;
-  /** @type {Set<string>} the keys whose copy is in use, and may be put back */
-  #taken = new Set();
+  /** @type {Map<string, Copy | undefined>} the keys whose copy is in use, and may be put back */
+  #taken = new Map();
+  /** @type {(identity?: string) => void} is called when a key's epoch has ended, and without a key when all may have */
+  onEnded = () => {};
+
+  get isEmpty() {
+    return this.#young.size + this.#old.size + this.#taken.size === 0;
+  }
+
+  /** Returns each copy with its identity, also if it is in use. */
+  all() {
+    return [...this.#young, ...this.#old, ...this.#taken].flatMap(([identity, copy]) => (copy ? { identity, copy } : []));
+  }
+
+  /** @param {string} identity */
+  isTaken(identity) {
+    return this.#taken.has(identity);
+  }
 
   /**
    * Removes a key's copy, and returns it if it has the owner's epoch.
@@ -29,7 +45,7 @@ export class Copies {
    */
   take({ identity, epoch }) {
     const copy = this.#remove(identity);
-    this.#taken.add(identity);
+    this.#taken.set(identity, copy);
     return copy?.epoch === epoch ? copy : undefined;
   }
 
@@ -43,7 +59,14 @@ export class Copies {
     this.#taken.delete(identity);
   }
 
+  /** @param {string} identity whose epoch has ended */
+  end(identity) {
+    this.drop(identity);
+    this.onEnded(identity);
+  }
+
   clear() {
+    this.onEnded();
     this.#young.clear();
     this.#old.clear();
     this.#taken.clear();

@@ -4,6 +4,7 @@
 //
 // berth's docs/internals/jobs.md describes the fields. Go's package jobrow has the same operations.
 
+/** @import { Cause } from "./causes.js" */
 import { parseEnvelope } from "./envelope.js";
 import { notStored } from "./error.js";
 
@@ -30,7 +31,8 @@ import { notStored } from "./error.js";
 /**
  * A change that the agent's runner makes to an entry, such as the record of a failed attempt.
  *
- * @typedef {Pick<Fields, "t" | "tries" | "error" | "failedAt" | "suspects" | "hangs" | "stamp" | "sent"> & { at?: number, remove?: boolean }} Amendment
+ * @typedef {Pick<Fields, "t" | "tries" | "error" | "failedAt" | "suspects" | "hangs" | "stamp" | "sent">
+ *   & { at?: number, remove?: boolean, cause?: Cause }} Amendment
  */
 
 /** Estimates of the memory that an entry needs besides its text, and that a delivery record needs. */
@@ -98,8 +100,10 @@ export class Header {
    * @param {readonly Entry[]} entries in the order in which they were added
    * @param {readonly string[]} deliveryRecords the tokens of the applied messages that their senders may still repeat
    * @param {number} floor the highest stamp of a message whose delivery record is forgotten
+   * @param {readonly Cause[]} [causes] of the edits since the last write; they are not stored
    */
-  constructor(entries, deliveryRecords, floor) {
+  constructor(entries, deliveryRecords, floor, causes) {
+    this.causes = causes;
     this.entries = entries;
     this.deliveryRecords = deliveryRecords;
     this.floor = floor;
@@ -127,13 +131,13 @@ export class Header {
 
   /** @param {Entry} entry */
   with(entry) {
-    return new Header(this.entries.concat(entry), this.deliveryRecords, this.floor);
+    return new Header(this.entries.concat(entry), this.deliveryRecords, this.floor, this.causes);
   }
 
   /** @param {(entry: Entry) => boolean} isRemoved */
   without(isRemoved) {
     const kept = this.entries.filter((entry) => !isRemoved(entry));
-    return kept.length === this.entries.length ? this : new Header(kept, this.deliveryRecords, this.floor);
+    return kept.length === this.entries.length ? this : new Header(kept, this.deliveryRecords, this.floor, this.causes);
   }
 
   /**
@@ -148,11 +152,13 @@ export class Header {
   amended(amendments) {
     const byToken = new Map(amendments.map((amendment) => [amendment.t, amendment]));
     const entries = [];
+    const causes = [...this.causes ?? []];
     for (const entry of this.entries) {
       const amendment = byToken.get(entry.token);
       if (!amendment?.remove) entries.push(amendment ? entry.amended(amendment) : entry);
+      if (amendment?.cause) causes.push(amendment.cause);
     }
-    return new Header(entries, this.deliveryRecords, this.floor);
+    return new Header(entries, this.deliveryRecords, this.floor, causes.length > 0 ? causes : undefined);
   }
 
   /** @param {string} token */
@@ -160,9 +166,43 @@ export class Header {
     return this.deliveryRecords.lastIndexOf(token) >= 0;
   }
 
-  /** @param {string} token */
-  withDeliveryRecord(token) {
-    return new Header(this.entries, this.deliveryRecords.concat(token), this.floor);
+  /**
+   * @param {string} token
+   * @param {Cause | undefined} [cause]
+   */
+  withDeliveryRecord(token, cause) {
+    return new Header(this.entries, this.deliveryRecords.concat(token), this.floor, this.#causesWith(cause));
+  }
+
+  /**
+   * The cause of a delivery's message replaces that of its previous message, which it includes.
+   *
+   * @param {Cause | undefined} cause
+   */
+  #causesWith(cause) {
+    if (!cause) return this.causes;
+    const causes = this.causes ?? [];
+    const last = causes.at(-1);
+    const isIncluded = last?.step === cause.step && last.row === cause.row && last.tokens.every((token, i) => token === cause.tokens[i]);
+    return [...(isIncluded ? causes.slice(0, -1) : causes), cause];
+  }
+
+  /**
+   * Returns the causes that a table must have. It cannot check those in another table.
+   *
+   * @param {string} tableId
+   */
+  causesIn(tableId) {
+    return this.causes?.filter(({ table }) => table === tableId) ?? [];
+  }
+
+  /** Returns the header as a load would return it after its write. */
+  asStored() {
+    return this.causes ? new Header(this.entries, this.deliveryRecords, this.floor) : this;
+  }
+
+  get isEmpty() {
+    return this.entries.length === 0 && this.deliveryRecords.length === 0 && this.floor === 0;
   }
 
   /**
@@ -170,11 +210,13 @@ export class Header {
    * deliver a copy. So the floor rises to the messages' stamps, and rejects such a copy in place of the records.
    *
    * @param {Fields[]} messages
+   * @param {Cause | undefined} [cause]
    */
-  withoutDeliveryRecords(messages) {
+  withoutDeliveryRecords(messages, cause) {
     const forgotten = new Set(messages.map((message) => message.t));
     const floor = Math.max(this.floor, ...messages.map((message) => message.stamp ?? 0));
-    return new Header(this.entries, this.deliveryRecords.filter((token) => !forgotten.has(token)), floor);
+    const kept = this.deliveryRecords.filter((token) => !forgotten.has(token));
+    return new Header(this.entries, kept, floor, kept.length < this.deliveryRecords.length ? this.#causesWith(cause) : this.causes);
   }
 
   /**
@@ -184,8 +226,7 @@ export class Header {
    * @param {string | null} rest
    */
   before(rest) {
-    const isEmpty = this.entries.length === 0 && this.deliveryRecords.length === 0 && this.floor === 0;
-    if (isEmpty) return rest;
+    if (this.isEmpty) return rest;
     const entries = this.entries.map((entry) => entry.json).join(",");
     return `j{"jobs":[${entries}],"receipts":${JSON.stringify(this.deliveryRecords)},"floor":${this.floor}}\n${rest ?? ""}`;
   }

@@ -2,6 +2,7 @@
 
 import { connect } from "node:net";
 import { inspect } from "node:util";
+import { missingRowOf } from "./causes.js";
 import { parseEnvelope, printEnvelope } from "./envelope.js";
 import { HandlerError } from "./error.js";
 import { requestedDelayOf } from "./policy.js";
@@ -128,7 +129,8 @@ export class Link {
       this.send({ ...(await this.#handle(call, controller.signal)), n });
     } catch (error) {
       const isHandlerError = error instanceof HandlerError || undefined;
-      this.send({ n, error: describe(error, call.op === "deadline"), isHandlerError, retryAfterMs: requestedDelayOf(error) });
+      const details = { isHandlerError, retryAfterMs: requestedDelayOf(error), missingRow: missingRowOf(error) };
+      this.send({ n, error: describe(error, call.op === "deadline"), ...details });
     } finally {
       this.#running.delete(n);
     }

@@ -58,11 +58,17 @@ class MemoryDatabase {
       case "create":
       case "identify":
       case "mark":
+      case "versions":
+      case "lock":
         return { rows: [], count: 0 };
     }
   }
 
   isMissingTable() {
+    return false;
+  }
+
+  mayDependOnCaller() {
     return false;
   }
 

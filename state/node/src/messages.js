@@ -3,11 +3,13 @@
 // A delivery that applies nothing writes nothing. berth's docs/internals/jobs.md explains why that is safe.
 
 /** @import { MessageHandler } from "../index.js" */
+/** @import { Commit } from "./causes.js" */
 /** @import { Row } from "./change.js" */
 /** @import { Fields } from "./header.js" */
 /** @import { Parts } from "./jobs.js" */
 /** @import { Owner } from "./owner.js" */
 import { decodeArgs } from "./args.js";
+import { causeOf } from "./causes.js";
 import { HandlerError, notStored, StateError } from "./error.js";
 import { keyOf, kindOf } from "./owner.js";
 
@@ -18,7 +20,12 @@ import { keyOf, kindOf } from "./owner.js";
 export const DELIVERY_RECORDS_MAX = 20_000;
 
 /**
- * @typedef {{ from: string, isForget?: boolean, messages: Fields[] }} Delivery in the sender's order
+ * @typedef {object} Delivery
+ * @property {string} from
+ * @property {Fields[]} messages in the sender's order
+ * @property {boolean} [isForget]
+ * @property {Commit} [commit] of the sender's row
+ * @property {boolean} [needsWrite] even if the receiver has all the messages
  *
  * @typedef {object} Outcome
  * @property {number} applied how many messages are stored, counted from the first
@@ -58,12 +65,13 @@ export class Messages {
    * @param {Delivery} delivery
    * @returns {Promise<Outcome>}
    */
-  async receive(owner, { from, isForget, messages }) {
-    if (isForget) return this.#forget(owner, messages);
+  async receive(owner, delivery) {
+    const { isForget, messages } = delivery;
+    if (isForget) return this.#forget(owner, delivery);
     // Each message is a separate call, so that one that fails does not undo the earlier ones. The calls still share a
     // write.
-    const results = await Promise.allSettled(messages.map(async (message, i) => {
-      await this.#parts.store(owner, (row) => this.#apply(owner, from, message, messages[i - 1], row));
+    const results = await Promise.allSettled(messages.map(async (_, i) => {
+      await this.#parts.store(owner, (row) => this.#apply(owner, delivery, i, row));
     }));
     const applied = results.findIndex(({ status }) => status === "rejected");
     if (applied < 0) return { applied: messages.length };
@@ -76,16 +84,17 @@ export class Messages {
 
   /**
    * @param {Owner} owner
-   * @param {string} from
-   * @param {Fields} message
-   * @param {Fields | undefined} previous the message before it in the delivery
+   * @param {Delivery} delivery
+   * @param {number} i the position of the message
    * @param {Row} row
    * @returns {Row}
    */
-  #apply(owner, from, { t: token, name, args, stamp = 0, traceparent }, previous, row) {
+  #apply(owner, { from, messages, commit, needsWrite }, i, row) {
+    const { t: token, name, args, stamp = 0, traceparent } = messages[i];
+    const previous = messages[i - 1];
     const { header } = row;
     if (previous && !header.hasDeliveryRecord(previous.t)) throw notStored("an earlier message of this sender has failed");
-    if (header.hasDeliveryRecord(token)) return row; // a repeat, because an earlier ack was lost
+    if (header.hasDeliveryRecord(token)) return needsWrite ? { ...row } : row; // a repeat, because an earlier ack was lost
     if (stamp <= header.floor) throw new BelowFloor(header.floor);
     if (header.deliveryRecords.length >= DELIVERY_RECORDS_MAX) {
       throw notStored(`${owner.identity} already has ${DELIVERY_RECORDS_MAX} receipts`);
@@ -94,17 +103,18 @@ export class Messages {
     const handler = this.#handlers.get(name);
     if (!handler) throw notStored(`the option messages of the kind ${kindOf(owner.identity)} has no ${name} in this release`);
     const message = messageOf(args, { kind: kindOf(from), key: keyOf(from) });
-    const received = { text: row.text, header: header.withDeliveryRecord(token) };
+    const received = { text: row.text, header: header.withDeliveryRecord(token, causeOf(commit, "pending", messages.slice(0, i + 1))) };
     return this.#parts.changes.applyOfHandler(owner, (value, key) => handler(value, key, message), received, traceparent);
   }
 
   /**
    * @param {Owner} owner
-   * @param {Fields[]} messages their sender has stored that they have arrived
+   * @param {Delivery} delivery whose sender has stored that its messages have arrived
    * @returns {Promise<Outcome>}
    */
-  async #forget(owner, messages) {
-    await this.#parts.keys.call(owner, ({ text, header }) => ({ text, header: header.withoutDeliveryRecords(messages) }), "agent");
+  async #forget(owner, { messages, commit }) {
+    const cause = causeOf(commit, "sent", messages);
+    await this.#parts.keys.call(owner, ({ text, header }) => ({ text, header: header.withoutDeliveryRecords(messages, cause) }), "agent");
     return { applied: messages.length };
   }
 }

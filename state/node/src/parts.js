@@ -3,16 +3,18 @@
 /** @import { Parts as JobParts } from "./jobs.js" */
 /** @import { parseOptions } from "./options.js" */
 import { Agent, findAgent } from "./agent.js";
-import { serveAgent } from "./agent_calls.js";
+import { serveAgent, serveChecks } from "./agent_calls.js";
 import { Alarm } from "./alarm.js";
 import { Changes } from "./change.js";
 import { Copies } from "./copies.js";
 import { Database, driverOf } from "./database.js";
 import { GroupedDatabase } from "./groups.js";
+import { History } from "./history.js";
 import { Jobs } from "./jobs.js";
 import { Keys } from "./keys.js";
 import { MemoryStore } from "./memory.js";
 import { Messages } from "./messages.js";
+import { OwnTable } from "./own_table.js";
 import { register } from "./registry.js";
 import { Reports } from "./reports.js";
 import { Shape } from "./shape.js";
@@ -34,11 +36,12 @@ import { Watches } from "./watches.js";
  */
 export async function openParts(pool, kind, initial, options) {
   const parts = buildParts(pool, kind, initial, options);
-  const { database, table, shape, agent, deadlineLock, jobs, messages, reports, isInMemory } = parts;
+  const { database, table, own, shape, agent, deadlineLock, jobs, messages, reports, isInMemory } = parts;
 
   await table.ensure();
   if (database instanceof GroupedDatabase) await database.inspect();
-  const tableId = isInMemory ? "" : await table.identify();
+  if (!isInMemory) await own.identify();
+  const tableId = own.id;
   const hasDeadline = deadlineLock !== undefined;
   const removeFromRegistry = register({ pool, table: options.table, tableId, kind, deadlineLock, hasAlarms: hasDeadline || options.hasJobs });
 
@@ -46,8 +49,9 @@ export async function openParts(pool, kind, initial, options) {
   if (jobs && messages && reports) runnables?.set(kind, { table, jobs, messages, reports, policies: options.policies });
 
   const ofJobs = options.hasJobs && { hasJobs: true, jobs: [...options.jobs.keys()], policies: Object.fromEntries(options.policies) };
-  const hello = { table: options.table, tableId, steps: shape.schema, stepNames: shape.stepNames, hasDeadline, canSweep: true, ...ofJobs };
-  agent.open(hello, (call, signal) => serveSweep(parts, call) ?? serveAgent(parts, agent.ownerIn(call), call, signal));
+  const { schema: steps, stepNames } = shape;
+  const hello = { table: options.table, tableId, steps, stepNames, hasDeadline, canSweep: true, watchesDatabase: true, ...ofJobs };
+  agent.open(hello, (call, signal) => serveChecks(parts, call) ?? serveSweep(parts, call) ?? serveAgent(parts, agent.ownerIn(call), call, signal));
 
   function unregister() {
     removeFromRegistry();
@@ -68,13 +72,15 @@ function buildParts(pool, kind, initial, options) {
   const shape = new Shape(initial, options.migrate, jobNames);
   const changes = new Changes(initial, shape.fields, jobNames);
   const database = databaseOf(pool, options.table, options.groupCommit, shape);
-  const table = new Table(database, shape);
 
   const isInMemory = pool instanceof MemoryStore;
   const copies = new Copies();
   const agent = new Agent(isInMemory ? undefined : findAgent(), kind, copies);
+  const own = new OwnTable(database, agent.exists);
+  const history = new History(own, agent, copies);
+  const table = new Table(database, shape, own, history);
   const alarm = deadline && new Alarm(deadline, initial, agent);
-  const reports = hasJobs ? new Reports(agent) : undefined;
+  const reports = hasJobs ? new Reports(agent, history) : undefined;
   const watches = new Watches(agent);
   const keys = new Keys({ table, alarm, agent, copies, reports, watches });
   const deadlineLock = alarm && onDeadline && new DeadlineLock(keys, alarm, (headers, text, signal) => onDeadline(headers, JSON.parse(text ?? initial), { signal }));
@@ -83,7 +89,7 @@ function buildParts(pool, kind, initial, options) {
   const store = (owner, edit) => (deadlineLock ? deadlineLock.call(owner, edit, undefined, "agent") : keys.call(owner, edit, "agent"));
   const jobs = reports && new Jobs(options.jobs, { keys, changes, reports, store });
   const messages = reports && new Messages(options.messages, { keys, changes, reports, store });
-  return { kind, initial, shape, changes, database, table, isInMemory, agent, alarm, reports, watches, keys, deadlineLock, jobs, messages };
+  return { kind, initial, shape, changes, database, table, own, history, isInMemory, agent, alarm, reports, watches, keys, deadlineLock, jobs, messages };
 }
 
 /**

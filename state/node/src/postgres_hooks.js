@@ -43,7 +43,7 @@ export function isPatched(object, method) {
  * @param {string} marker
  * @returns {boolean}
  */
-function isDefinedBeside(object, method, marker) {
+export function isDefinedBeside(object, method, marker) {
   if (object === null || types.isProxy(object)) return false;
   if (Object.hasOwn(object, method)) return Object.hasOwn(object, marker);
   return isDefinedBeside(Object.getPrototypeOf(object), method, marker);

@@ -2,19 +2,25 @@
 // each key's header, and starts the entries in that mirror when they are due.
 
 /** @import { Agent } from "./agent.js" */
-/** @import { Entry, Header } from "./header.js" */
+/** @import { Entry, Fields, Header } from "./header.js" */
+/** @import { History } from "./history.js" */
 /** @import { Owner } from "./owner.js" */
 
 export class Reports {
   #agent;
+  #history;
   /** @type {Set<string>} the identities for which the agent's mirror may contain entries */
   #mirrored = new Set();
   /** @type {Set<string>} the tokens of the jobs whose own result is being stored */
   finishing = new Set();
 
-  /** @param {Agent} agent */
-  constructor(agent) {
+  /**
+   * @param {Agent} agent
+   * @param {History} history
+   */
+  constructor(agent, history) {
     this.#agent = agent;
+    this.#history = history;
     agent.onEnded = (identity) => this.#mirrored.delete(identity);
   }
 
@@ -65,12 +71,14 @@ export class Reports {
   /**
    * @param {Owner} owner
    * @param {Header} header
-   * @param {object | undefined} report
+   * @param {{ put: Fields[], isWhole?: boolean, removed?: string[] } | undefined} report
    */
   #send(owner, header, report) {
     if (header.entries.length > 0) this.#mirrored.add(owner.identity);
     else this.#mirrored.delete(owner.identity);
-    if (report) this.#agent.report(owner, report);
+    if (!report) return;
+    const commit = report.put.some(({ to }) => to) ? this.#history.commitOf(owner) : undefined;
+    this.#agent.report(owner, { ...report, commit });
   }
 }
 

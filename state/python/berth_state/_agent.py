@@ -21,6 +21,7 @@ from ._copies import Copies
 from ._error import StateError, not_stored, reason_of
 from ._link import Frame, Link, Request
 from ._memory import TEST_EPOCH
+from ._own_table import OwnTable
 from ._owner import Owner
 from ._steps import Result
 
@@ -49,13 +50,14 @@ class Agent:
     _listen: Callable[[Link], object]
     _handle: "weakref.WeakMethod[Callable[[Request], None]]"
 
-    def __init__(self, url: str | None, kind: str, copies: Copies) -> None:
+    def __init__(self, url: str | None, kind: str, copies: Copies, own: OwnTable) -> None:
         """url is None in a test or a script, which has no agent."""
-        self.table_id = ""  # once the State has connected, if its table has one
+        self.exists = url is not None
         self.mirrored: set[str] = set()  # the keys of which the agent may have jobs or messages
         self._url = url
         self._kind = kind
         self._copies = copies
+        self._own = own
         self._guard = threading.Lock()
         self._link: Link | None = None
         self._awaits_patches = False  # the link was closed for gevent
@@ -94,7 +96,7 @@ class Agent:
 
     def take_right(self, is_for_agent: bool) -> Generator[Ask, Result, None]:
         link = self._connect()
-        call = {"op": "serve", "tableId": self.table_id, "forRequest": not is_for_agent}
+        call = {"op": "serve", "tableId": self._own.id, "forRequest": not is_for_agent}
         reply = yield from _ask(link, call, f"cannot serve the kind {self._kind}")
         link.ended_before_right = int(reply.get("epoch", 0))
         if link.right == "none":
@@ -123,6 +125,16 @@ class Agent:
         if self._link and self._link.is_open:
             self._link.call({"op": "alarm", **time, **owner.fields()}, lambda _: None)
 
+    def release(self, owner: Owner) -> Generator[Ask, Result, bool]:
+        """Stops a key at once, and reports whether the agent has understood that."""
+        reply = (yield Ask(self._connect(), {"op": "release", **owner.fields()})).reply or {}
+        return not reply.get("error")
+
+    def release_soon(self, owner: Owner) -> None:
+        """Is like release, but does not wait."""
+        if self._link and self._link.is_open:
+            self._link.call({"op": "release", **owner.fields()}, lambda _: None)
+
     def report(self, owner: Owner, report: Frame) -> None:
         """Says which jobs and messages are stored. If that is lost, the alarm has it repeated."""
         if self._link is None:
@@ -140,7 +152,7 @@ class Agent:
 
     def sweep(self, keys: list[str]) -> Generator[Ask, Result, Frame]:
         """Has the owner of each key load it."""
-        call = {"op": "sweep", "tableId": self.table_id, "keys": keys}
+        call = {"op": "sweep", "tableId": self._own.id, "keys": keys}
         return (yield from _ask(self._connect(), call, f"cannot sweep the kind {self._kind}"))
 
     def owner_in(self, request: Request) -> Owner:
@@ -186,7 +198,7 @@ class Agent:
             return last
         # The lock could precede gevent's patches, so nothing may wait under it.
         try:
-            link = Link(self._url, self._hello | {"tableId": self.table_id}, self._on_call)
+            link = Link(self._url, self._hello | {"tableId": self._own.id}, self._on_call)
         except OSError as error:
             raise not_stored(f"cannot reach the agent: {reason_of(error)}") from error
         with self._guard:
@@ -203,7 +215,7 @@ class Agent:
         if request.frame["op"] == "ended":
             identity, epoch = self.owner_in(request)
             link.ended_since = max(link.ended_since, epoch)
-            self._copies.drop(identity)
+            self._copies.end(identity)
             self.mirrored.discard(identity)
             request.reply({})
         elif handle := self._handle():

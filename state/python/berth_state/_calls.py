@@ -27,7 +27,7 @@ def work_for(kind: Kind[Any], request: Request) -> Work:
 
     owner = kind.agent.owner_in(request)
     if op == "amend":
-        return amend(owner, frame["amendments"])
+        return amend(owner, frame["amendments"], kind.own.id)
     if op == "receive":
         return Delivery(kind, owner, frame["delivery"]).run()
     # For "deadline", the read reports all stored jobs, and the agent starts those that are due.
@@ -39,13 +39,15 @@ def visit(kind: Kind[Any], owner: Owner) -> Work:
     return _read_times(kind, owner, "visit")
 
 
-def amend(owner: Owner, amendments: list[Frame]) -> Work:
+def amend(owner: Owner, amendments: list[Frame], table_id: str = "") -> Work:
     """Stores the agent's changes to jobs and messages, such as the record of a failed attempt."""
 
     def edit(content: Content) -> Content:
         header = content.header.draft()
         for amendment in amendments:
             header.amend(amendment)
+            if (cause := amendment.get("cause")) and cause["table"] == table_id:
+                header.causes += (cause,)
         return content._replace(header=header)
 
     yield Access(owner, edit)

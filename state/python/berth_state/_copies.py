@@ -2,6 +2,7 @@
 
 import threading
 from collections import OrderedDict
+from typing import Any
 
 from ._limits import COPIES_BYTES_MAX
 from ._owner import Owner
@@ -16,7 +17,25 @@ class Copies:
         self._guard = threading.Lock()
         self._copies: OrderedDict[str, Copy] = OrderedDict()  # least recently used first
         self._bytes = 0
-        self._taken: set[str] = set()  # the keys whose copy is in use, and may be put back
+        # The keys whose copy is in use, and may be put back.
+        self._taken: dict[str, Copy | None] = {}
+        self._companion: dict[str, Any] = {}
+
+    def end_with(self, companion: dict[str, Any]) -> None:
+        """Makes the end of a key's epoch also remove the key from a dict."""
+        self._companion = companion
+
+    def is_empty(self) -> bool:
+        return not self._copies and not self._taken
+
+    def is_taken(self, identity: str) -> bool:
+        return identity in self._taken
+
+    def all(self) -> list[tuple[str, Copy]]:
+        """Returns each copy after its identity, also if it is in use."""
+        with self._guard:
+            taken = [(identity, copy) for identity, copy in self._taken.items() if copy]
+            return [*self._copies.items(), *taken]
 
     def take(self, owner: Owner) -> Copy | None:
         """Removes a key's copy, and returns it if it has the owner's epoch.
@@ -24,8 +43,7 @@ class Copies:
         Under any other epoch, another process may have changed the row.
         """
         with self._guard:
-            self._taken.add(owner.identity)
-            copy = self._copies.pop(owner.identity, None)
+            copy = self._taken[owner.identity] = self._copies.pop(owner.identity, None)
             if copy is None:
                 return None
             self._bytes -= _size_of(owner.identity, copy)
@@ -34,7 +52,7 @@ class Copies:
     def drop(self, identity: str) -> None:
         """Discards a key's copy, even one that is in use."""
         with self._guard:
-            self._taken.discard(identity)
+            self._taken.pop(identity, None)
             if copy := self._copies.pop(identity, None):
                 self._bytes -= _size_of(identity, copy)
 
@@ -43,14 +61,20 @@ class Copies:
         with self._guard:
             if owner.identity not in self._taken:
                 return
-            self._taken.remove(owner.identity)
+            del self._taken[owner.identity]
             self._copies[owner.identity] = copy
             self._bytes += _size_of(owner.identity, copy)
             while self._bytes > COPIES_BYTES_MAX:
                 identity, oldest = self._copies.popitem(last=False)
                 self._bytes -= _size_of(identity, oldest)
 
+    def end(self, identity: str) -> None:
+        """Follows the end of a key's epoch."""
+        self.drop(identity)
+        self._companion.pop(identity, None)
+
     def clear(self) -> None:
+        self._companion.clear()
         with self._guard:
             self._copies.clear()
             self._taken.clear()

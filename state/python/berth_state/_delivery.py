@@ -21,6 +21,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
+from ._causes import cause_of
 from ._change import Content
 from ._error import not_stored, text_of
 from ._header import Entry
@@ -46,6 +47,8 @@ class Delivery:
         self._sender = Sender(sender_kind, sender_key)
         self._messages: list[Entry] = delivery["messages"] or []
         self._is_forget = bool(delivery.get("isForget"))
+        self._commit = delivery.get("commit")  # of the sender's row
+        self._needs_write = bool(delivery.get("needsWrite"))  # even if all messages are repeats
         self._applied = 0
         self._refusal: Frame = {}  # for the ack: why the next message was not applied
         self._logs_errors = not kind.is_in_memory  # in a unit test, run_jobs raises the error
@@ -63,7 +66,10 @@ class Delivery:
                         yield Access(self._owner, edit)
                 else:
                     yield Access(self._owner, self._edit)
-        return {"ack": {"applied": self._applied} | self._refusal}
+        ack = {"applied": self._applied} | self._refusal
+        if commit := self._kind.history.commit_of(self._owner):
+            ack["commit"] = commit
+        return {"ack": ack}
 
     def _edit(self, content: Content) -> Content:
         return self._forget(content) if self._is_forget else self._receive(content)
@@ -95,9 +101,11 @@ class Delivery:
         if self._applied == applied_before:
             raise _Refused
         if len(records) == records_before:
-            return content
+            return content._replace() if self._needs_write else content
         header = content.header.draft()
         header.delivery_records = tuple(records)
+        applied = self._messages[: self._applied]
+        header.causes += cause_of(self._commit, self._kind.own.id, "pending", applied)
         return content._replace(header=header)
 
     def _apply(self, message: Entry, content: Content, record_count: int) -> Content | None:
@@ -139,6 +147,8 @@ class Delivery:
         has_same_records = header.delivery_records == content.header.delivery_records
         if has_same_records and header.floor == content.header.floor:
             return content
+        if not has_same_records:
+            header.causes += cause_of(self._commit, self._kind.own.id, "sent", self._messages)
         return content._replace(header=header)
 
 

@@ -14,7 +14,17 @@ from typing import Any
 from ._error import class_of, database_error
 from ._limits import TIMEOUT_SECONDS
 from ._log import logger
-from ._sql import MYSQL, MYSQL_LOCK_TIMEOUTS, POSTGRES, READS, number_arguments
+from ._sql import (
+    MYSQL,
+    MYSQL_LOCK_TIMEOUTS,
+    POSTGRES,
+    READS,
+    WRITE_ARGUMENTS,
+    Stored,
+    for_postgres,
+    needed_rows,
+    number_arguments,
+)
 from ._steps import Query, Result
 from ._tcp import limit_silence
 
@@ -36,11 +46,15 @@ class Driver:
             limit_silence(duplicate)
 
     def execute(self, connection: Any, query: Query) -> Result:
+        name, arguments = for_postgres(query.statement, query.arguments)
+        return self._run(connection, name, arguments)
+
+    def _run(self, connection: Any, name: str, arguments: tuple[Any, ...]) -> Result:
         with connection.cursor() as cursor:
-            is_read = query.statement in READS
+            is_read = name in READS
             if is_read:
                 self._reset_decoders(cursor)
-            cursor.execute(self._sql_for(cursor, query), query.arguments)
+            cursor.execute(self._sql_for(cursor, name, arguments), arguments)
             if not is_read:
                 return Result(changed_rows=cursor.rowcount)
             # connect may have chosen dicts as the form of rows.
@@ -57,8 +71,8 @@ class Driver:
     def _reset_decoders(self, cursor: Any) -> None:
         pass
 
-    def _sql_for(self, cursor: Any, query: Query) -> str:
-        return POSTGRES[query.statement].format(table=self._table)
+    def _sql_for(self, cursor: Any, name: str, arguments: tuple[Any, ...]) -> str:
+        return POSTGRES[name].format(table=self._table)
 
 
 class Psycopg2(Driver):
@@ -78,8 +92,8 @@ class Psycopg3(Driver):
         cursor.row_factory = import_module("psycopg.rows").tuple_row
         cursor.adapters.register_loader("text", import_module("psycopg.types.string").TextLoader)
 
-    def _sql_for(self, cursor: Any, query: Query) -> str:
-        sql = super()._sql_for(cursor, query)
+    def _sql_for(self, cursor: Any, name: str, arguments: tuple[Any, ...]) -> str:
+        sql = super()._sql_for(cursor, name, arguments)
         is_raw = any(base.__name__ == "RawCursor" for base in cursor.__class__.__mro__)
         return number_arguments(sql) if is_raw else sql
 
@@ -94,14 +108,30 @@ class PyMySQL(Driver):
         self._limit_waits_for_locks(connection)
 
     def execute(self, connection: Any, query: Query) -> Result:
-        arguments = tuple(a.encode().hex() if isinstance(a, str) else a for a in query.arguments)
-        if query.statement == "claim":
-            identity, epoch = arguments
-            arguments = (identity, epoch, epoch)
+        statement, arguments = query.statement, query.arguments
+        if statement == "claim":
+            identity, epoch, table_id = arguments
+            if table_id:
+                return self._run(connection, "checked_claim", (*arguments, epoch))
+            return self._run(connection, statement, (identity, epoch, epoch))
+        # In the write itself, the check of its causes would lock their rows, and messages in both
+        # directions would deadlock. No failover can come between two statements on one connection.
+        if needed := needed_rows(statement, arguments):
+            read = self._run(connection, "versions", tuple(row["identity"] for row in needed))
+            found = {name: Stored(int(epoch), int(version)) for name, epoch, version in read.rows}
+            for row in needed:
+                stored = found.get(row["identity"].encode())
+                if not stored or not stored.has(row["epoch"], row["version"]):
+                    return Result()
+            arguments = arguments[:WRITE_ARGUMENTS]
+        return self._run(connection, statement, arguments)
+
+    def _run(self, connection: Any, name: str, arguments: tuple[Any, ...]) -> Result:
+        arguments = tuple(a.encode().hex() if isinstance(a, str) else a for a in arguments)
         # Without decoders, a value arrives as bytes, and a number as a string.
         decoders, connection.decoders = connection.decoders, {}
         try:
-            return super().execute(connection, query._replace(arguments=arguments))
+            return super()._run(connection, name, arguments)
         finally:
             connection.decoders = decoders
 
@@ -111,8 +141,9 @@ class PyMySQL(Driver):
     def socket_of(self, connection: Any) -> int:
         return int(connection._sock.fileno())
 
-    def _sql_for(self, cursor: Any, query: Query) -> str:
-        return MYSQL[query.statement].format(table=self._table)
+    def _sql_for(self, cursor: Any, name: str, arguments: tuple[Any, ...]) -> str:
+        listed = ", ".join(["UNHEX(%s)"] * len(arguments)) if name == "versions" else ""
+        return MYSQL[name].format(table=self._table, arguments=listed)
 
     def _has_longer_timeout(self, connection: Any) -> bool:
         """Reports whether the application wants to wait longer than limit_silence would allow."""

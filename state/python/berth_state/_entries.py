@@ -18,6 +18,8 @@ The steps run under the key's lock, so the agent gets the reports in the order o
 from ._agent import Agent
 from ._alarms import AlarmRead, AlarmSteps
 from ._header import Entry, Header, without
+from ._history import History
+from ._link import Frame
 from ._log import logger
 from ._owner import Owner
 from ._table import Copy
@@ -28,8 +30,9 @@ RECOVERY_DELAY_MILLISECONDS = 5000
 
 
 class Entries:
-    def __init__(self, agent: Agent) -> None:
+    def __init__(self, agent: Agent, history: History) -> None:
         self._agent = agent
+        self._history = history
 
     def cover(self, owner: Owner, copy: Copy, header: Header) -> AlarmSteps:
         """Sets the alarm for a header that is about to be written, unless it is already covered.
@@ -83,11 +86,17 @@ class Entries:
             else:
                 removed.append(token)
         if put or removed:
-            self._agent.report(owner, {"put": put, "removed": removed})
+            self._report(owner, {"put": put, "removed": removed})
 
     def _report_whole(self, owner: Owner, header: Header) -> None:
         put = [_for_report(entry) for entry in header.entries()]
-        self._agent.report(owner, {"isWhole": True, "put": put})
+        self._report(owner, {"isWhole": True, "put": put})
+
+    def _report(self, owner: Owner, report: Frame) -> None:
+        has_message = any(entry.get("to") for entry in report["put"])
+        if has_message and (commit := self._history.commit_of(owner)):
+            report["commit"] = commit
+        self._agent.report(owner, report)
 
     def _repair(self, owner: Owner, copy: Copy) -> AlarmSteps:
         """Sets the alarm for a loaded row, which may have none after a restore of the cluster."""

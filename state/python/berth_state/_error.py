@@ -17,6 +17,7 @@ class StateError(Exception):
 
     may_be_stored = True
     has_moved = False
+    missing_row: str | None = None  # for the agent: see _causes.py
 
     def __init__(self, *args: object, may_be_stored: bool = True, has_moved: bool = False) -> None:
         super().__init__(*args)
@@ -38,7 +39,7 @@ def copy_of(error: StateError, *, has_sent: bool = True) -> StateError:
     A shared exception would collect the traceback of each caller that raises it.
     """
     copy = StateError(*error.args, may_be_stored=error.may_be_stored and has_sent)
-    copy.has_moved = error.has_moved
+    copy.has_moved, copy.missing_row = error.has_moved, error.missing_row
     copy.__cause__ = error.__cause__
     return copy
 

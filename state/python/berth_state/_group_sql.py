@@ -15,7 +15,7 @@ one row. With a plain join, it would scan the table while that is small, and kee
 import re
 
 from ._limits import GROUP_VALUE_LENGTH_MAX
-from ._sql import Statement
+from ._sql import POSTGRES_ID, Statement, postgres_has_commit
 
 _ELEMENTS = "jsonb_array_elements(%s::text::jsonb) WITH ORDINALITY AS element (args, n)"
 _WITH_LOCK_TIMEOUT = "WHERE (SELECT set_config('lock_timeout', '50', true)) IS NOT NULL"
@@ -59,25 +59,31 @@ def shared_statements(
     # PostgreSQL assigns json to a column of text, json or jsonb, but text only to the first. With a
     # header or the number of its steps, a row is no JSON.
     value = "locked.value" if has_prefixes else "locked.value::json"
+    has_commit = postgres_has_commit("args->>4", "(args->>5)::bigint", "(args->>6)::bigint")
+    has_cause = f"(args->>4 IS NULL OR {has_commit})" if has_prefixes else "true"
     return {
-        # A row with a later epoch is done too. The load that follows reports it.
+        # A row with a later epoch is done too, and so is one in another table. The load that
+        # follows reports it.
         "claim": f"""WITH input AS (
-                SELECT n, args->>0 AS identity, (args->>1)::bigint AS epoch
+                SELECT n, args->>0 AS identity, (args->>1)::bigint AS epoch,
+                    (args->>2)::bigint IN (0, {POSTGRES_ID}) AS is_own
                 FROM {_ELEMENTS} {_WITH_LOCK_TIMEOUT}{guard}
             ), inserted AS (
                 INSERT INTO "{{table}}" (identity, epoch, version)
-                SELECT identity, epoch, 0 FROM input WHERE (SELECT true {_OWN_ROW}) IS NULL
+                SELECT identity, epoch, 0 FROM input
+                WHERE is_own AND (SELECT true {_OWN_ROW}) IS NULL
                 ORDER BY identity COLLATE "C"
                 ON CONFLICT (identity) DO NOTHING RETURNING identity
             ), locked AS (
-                SELECT input.*, (stored.epoch < input.epoch)::int AS passes
+                SELECT input.*, (is_own AND stored.epoch < input.epoch)::int AS passes
                 FROM input, {_LOCKED_ROW}
             ), changed AS (
                 UPDATE "{{table}}" AS target SET epoch = locked.epoch
                 FROM locked WHERE passes = 1 AND target.identity = locked.identity
             )
             SELECT n, true FROM inserted JOIN input USING (identity)
-            UNION ALL SELECT n, true FROM locked""",
+            UNION ALL SELECT n, true FROM locked
+            UNION ALL SELECT n, true FROM input WHERE is_own IS NOT TRUE""",
         "load": f"""SELECT n, stored.epoch IS NOT NULL,
                 stored.epoch, stored.version, stored.value::text
             FROM (SELECT n, args->>0 AS identity FROM {_ELEMENTS} WHERE true{guard}) AS input
@@ -85,12 +91,12 @@ def shared_statements(
             ON coalesce(octet_length(stored.value::text), 0) <= {GROUP_VALUE_LENGTH_MAX}""",
         "write": f"""WITH input AS (
                 SELECT n, args->>0 AS value, args->>1 AS identity, (args->>2)::bigint AS epoch,
-                    (args->>3)::bigint AS version
+                    (args->>3)::bigint AS version, {has_cause} AS has_cause
                 FROM {_ELEMENTS} {_WITH_LOCK_TIMEOUT}{guard}
             ), locked AS (
                 SELECT input.*,
-                    (stored.epoch = input.epoch AND stored.version = input.version{or_else})::int
-                    AS passes
+                    ((stored.epoch = input.epoch AND stored.version = input.version{or_else})
+                    AND has_cause)::int AS passes
                 FROM input, {_LOCKED_ROW}
             ), changed AS (
                 UPDATE "{{table}}" AS target

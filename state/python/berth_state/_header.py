@@ -21,6 +21,10 @@ from ._value import print_json, size_of
 # only a newer version of the library knows survive a write. Its "args" are their JSON.
 Entry = dict[str, Any]
 
+# A step of some messages in another row, without which a write must not be stored. It has that
+# row's commit, and "step" and "tokens". See _causes.py.
+Cause = dict[str, Any]
+
 PREFIX = "j"
 
 # Separates the new token of a retry from the token of the job that it retries.
@@ -50,6 +54,7 @@ class Header:
     # in the next report, and their earliest time, which the alarm must cover.
     changed: dict[str, None] = field(default_factory=dict)
     earliest_changed: float = NEVER
+    causes: tuple[Cause, ...] = ()  # of those changes
 
     def draft(self) -> "Header":
         return Header(
@@ -60,7 +65,11 @@ class Header:
             self.floor,
             self.changed.copy(),
             self.earliest_changed,
+            self.causes,
         )
+
+    def is_empty(self) -> bool:
+        return not (self.texts or self.delivery_records or self.floor)
 
     def find(self, token: str) -> Entry | None:
         """Returns the entry with a token, or None. The caller gets its own copy."""
@@ -145,6 +154,7 @@ class Header:
     def take_changed(self) -> Iterable[str]:
         """Returns the tokens of the entries that have changed, and starts a new record."""
         changed, self.changed, self.earliest_changed = self.changed, {}, NEVER
+        self.causes = ()
         return changed
 
     def column_with(self, value: str | None) -> str | None:
@@ -152,7 +162,7 @@ class Header:
 
         An empty header is left out, so that a State without jobs can read the row again.
         """
-        if not (self.texts or self.delivery_records or self.floor):
+        if self.is_empty():
             return value
         entries, records = ",".join(self.texts.values()), print_json(self.delivery_records)
         fields = f'"jobs":[{entries}],"receipts":{records},"floor":{self.floor}'

@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from ._envelope import parse_envelope, print_envelope
-from ._error import text_of
+from ._error import StateError, text_of
 from ._limits import TIMEOUT_SECONDS
 from ._log import logger
 from ._policy import requested_delay_of
@@ -49,7 +49,8 @@ class Request:
 
     def fail(self, error: BaseException) -> None:
         reply = {"error": text_of(error), "isHandlerError": self.is_handler_error}
-        self.reply(reply | {"retryAfterMs": requested_delay_of(error)})
+        missing_row = error.missing_row if isinstance(error, StateError) else None
+        self.reply(reply | {"retryAfterMs": requested_delay_of(error), "missingRow": missing_row})
 
 
 class Link:

@@ -50,7 +50,7 @@ class MemoryDatabase:
                 return Result(rows=[("text",)])
             return self._write(*query.arguments)
 
-    def _claim(self, identity: str, epoch: int) -> Result:
+    def _claim(self, identity: str, epoch: int, _table_id: int) -> Result:
         """No row has an earlier epoch to raise, because Kind accepts only that of tests."""
         self._rows.setdefault(identity, Row(epoch, 0, None))
         return Result()

@@ -5,6 +5,7 @@ the result or the error back.
 """
 
 from collections.abc import Awaitable, Callable, Generator, Sequence
+from contextvars import Context
 from typing import Any, NamedTuple, TypeVar
 
 from ._sql import Statement
@@ -18,6 +19,7 @@ class Query(NamedTuple):
     statement: Statement
     arguments: tuple[Any, ...] = ()
     delay: float = 0  # the seconds to wait first
+    context: Context | None = None  # replaces the caller's, for a pool that chooses a tenant by it
 
 
 class Result(NamedTuple):

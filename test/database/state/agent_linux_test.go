@@ -44,6 +44,10 @@ type frame struct {
 	Delivery       *jobrow.Delivery   `json:"delivery,omitempty"`
 	Ack            *jobrow.Ack        `json:"ack,omitempty"`
 
+	HasGoneBack bool   `json:"hasGoneBack,omitempty"`
+	IsFailing   bool   `json:"isFailing,omitempty"`
+	MissingRow  string `json:"missingRow,omitempty"`
+
 	Scanned   int       `json:"scanned,omitempty"`
 	Times     []int64   `json:"times,omitempty"`
 	Mark      sweep.Row `json:"mark,omitzero"`

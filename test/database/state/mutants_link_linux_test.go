@@ -25,7 +25,7 @@ var linkMutants = []mutant{
 	{"link-ended-epoch", psycopg2, "_agent.py", "link.ended_since = max(link.ended_since, epoch)", ""},
 	{"link-ended-epoch", psycopg2, "_kind.py", "self.copies.drop(owner.identity)", ""},
 	{"link-ended-epoch", psycopg2, "_kind.py", "if not is_read:", "if False:"},
-	{"link-epoch-ends-during-write", psycopg2, "_copies.py", "self._taken.discard(identity)", ""},
+	{"link-epoch-ends-during-write", psycopg2, "_copies.py", "self._taken.pop(identity, None)", ""},
 	{"link-epoch-ended-earlier", psycopg2, "_agent.py", `int(reply.get("epoch", 0))`, "0"},
 	{"link-lost", psycopg2, "_agent.py", "self._copies.clear()", "pass"},
 	{"link-lent-right", psycopg2, "_state.py", "is_for_agent or is_in_turn(own)", "True"},

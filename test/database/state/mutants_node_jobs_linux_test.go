@@ -76,7 +76,7 @@ var nodeJobMutants = []mutant{
 
 	{"message-sender-deleted", pg, "header.js", "!entry.isMessage", "true"},
 	{"message-receiver-deleted", pg, "header.js", " && this.floor === 0", ""},
-	{"message-twice", pg, "messages.js", "if (header.hasDeliveryRecord(token)) return row;", ""},
+	{"message-twice", pg, "messages.js", "if (header.hasDeliveryRecord(token)) return needsWrite ? { ...row } : row;", ""},
 	{"message-forget", pg, "header.js", "Math.max(this.floor, ", "Math.max("},
 	{"message-receiver-deleted", pg, "messages.js", "stamp <= header.floor", "stamp < header.floor"},
 	{"message-handler-error", pg, "messages.js", "previous && !header.hasDeliveryRecord(previous.t)", "false"},

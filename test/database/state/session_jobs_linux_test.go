@@ -271,7 +271,8 @@ func (r agentCall) ack() jobrow.Ack {
 
 func (r agentCall) wantAck(want jobrow.Ack) {
 	r.t.Helper()
-	if got := r.ack(); got != want {
+	got := r.ack()
+	if got.Commit = want.Commit; got != want { // see reportsCommits
 		r.t.Fatalf("got the ack %+v, want %+v", got, want)
 	}
 }

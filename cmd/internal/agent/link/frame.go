@@ -24,6 +24,7 @@ const (
 
 	OpStored  = "stored"  // reports a key's jobs after a load or a write, and gets no reply
 	OpOutlast = "outlast" // waits until a key has begun to stop
+	OpRelease = "release" // stops a key whose row has lost a confirmed write
 )
 
 // The calls that the agent makes to a State.
@@ -32,6 +33,7 @@ const (
 	OpVisit    = "visit"    // loads a key, and returns its deadline
 	OpEnded    = "ended"    // reports that an epoch has ended, so that the State drops its copy
 	opTable    = "table"    // connects to the database, and returns the ID of the table
+	opHistory  = "history"  // looks whether the database has lost commits
 	opStop     = "stop"     // cancels the call with the same number, and has no reply of its own
 
 	OpScan      = "scan"      // reads a page of the table, and returns the keys that need an alarm
@@ -54,6 +56,8 @@ type Hello struct {
 	Steps       int    `json:"steps"`   // the number of steps in the option migrate
 	HasDeadline bool   `json:"hasDeadline"`
 	HasThreads  bool   `json:"hasThreads"` // each call of the agent occupies a thread of the service
+	// WatchesDatabase indicates that the State has the calls that check its database.
+	WatchesDatabase bool `json:"watchesDatabase,omitempty"`
 
 	StepNames []string `json:"stepNames,omitempty"` // of the steps' functions
 
@@ -89,6 +93,9 @@ type Frame struct {
 	Times     []int64   `json:"times,omitempty"`   // for OpScan: when the earliest work of each key is due, or zero if its row is unreadable
 	Mark      sweep.Row `json:"mark,omitzero"`
 	IsWritten bool      `json:"isWritten,omitempty"` // the result of OpWriteMark
+
+	HasGoneBack bool   `json:"hasGoneBack,omitempty"` // the result of opHistory, with the Keys whose confirmed writes are gone
+	MissingRow  string `json:"missingRow,omitempty"`  // Error is a [jobrow.MissingCauseError]
 
 	JobsAt         int64              `json:"jobsAt,omitempty"` // like At, for the earliest job or message
 	Report         *jobrow.Report     `json:"report,omitempty"`

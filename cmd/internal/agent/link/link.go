@@ -96,6 +96,9 @@ func errorOf(reply Frame) error {
 	if reply.IsHandlerError {
 		return handlerErrorOf(reply)
 	}
+	if reply.MissingRow != "" {
+		return &jobrow.MissingCauseError{Row: reply.MissingRow}
+	}
 	return errors.New(reply.Error)
 }
 

@@ -1,0 +1,35 @@
+package state
+
+// historyMutants each lack one of the rules for a database that loses commits.
+var historyMutants = []mutant{
+	{"commits-are-reported", pg, "reports.js", "{ ...report, commit }", "report"},
+	{"cause-of-credit", pg, "postgres.js", "IS NOT TRUE)", "IS NULL)"},
+	{"cause-of-credit", mysql2, "mysql.js", "needed.length > 0", "false"},
+	{"cause-of-credit", pg, "causes.js", "to !== pending[at].to || ", "true || "},
+	{"cause-of-sent", pg, "header.js", "if (amendment?.cause) ", "if (false) "},
+	{"cause-of-sent", pg, "table.js", "header.asStored()", "header"},
+	{"cause-of-forgetting", pg, "messages.js", "withoutDeliveryRecords(messages, cause)", "withoutDeliveryRecords(messages)"},
+	{"causes-in-groups", pg, "postgres_groups.js", " AND has_cause", ""},
+	{"repeat-needs-write", pg, "messages.js", "needsWrite ? { ...row } : row", "row"},
+	{"lost-write-is-noticed", pg, "history.js", "this.#witnesses.add(confirmed);", ""},
+	{"lost-write-ends-epoch", pg, "history.js", "if (promised && ", "if (false && "},
+	{"purge-is-no-loss", pg, "history.js", "if (mayBePurged) return undefined;", ""},
+	{"purge-is-no-loss", pg, "history.js", "if (!(await this.#own.isReached())) return false;", ""},
+	{"replaced-table", pg, "postgres_groups.js", "WHERE is_own AND ", "WHERE "},
+	{"replaced-table", mysql2, "mysql.js", "return id ? ", "return false ? "},
+
+	{"commits-are-reported", psycopg2, "_entries.py", "if has_message and ", "if False and "},
+	{"cause-of-credit", psycopg2, "_sql.py", "IS NOT TRUE)", "IS NULL)"},
+	{"cause-of-credit", pymysql, "_drivers.py", "return Result()", "pass"},
+	{"cause-of-credit", psycopg2, "_causes.py", "<= set(tokens)", "is not None"},
+	{"cause-of-sent", psycopg2, "_calls.py", "header.causes += (cause,)", "pass"},
+	{"cause-of-sent", psycopg2, "_header.py", "self.causes = ()", ""},
+	{"cause-of-forgetting", psycopg2, "_delivery.py", "if not has_same_records:", "if False:"},
+	{"causes-in-groups", asyncpg, "_group_sql.py", "AND has_cause)", ")"},
+	{"repeat-needs-write", psycopg2, "_delivery.py", "if self._needs_write", "if False"},
+	{"lost-write-is-noticed", psycopg2, "_history.py", "self._witnesses.add(witness)", ""},
+	{"lost-write-ends-epoch", psycopg2, "_history.py", "if promised and (", "if False and ("},
+	{"purge-is-no-loss", psycopg2, "_history.py", "if witness.is_purgeable and ", "if False and "},
+	{"replaced-table", asyncpg, "_group_sql.py", "WHERE is_own AND ", "WHERE "},
+	{"replaced-table", pymysql, "_drivers.py", "if table_id:", "if False:"},
+}
