@@ -307,6 +307,15 @@ groups:
           summary: "The agent {{ $labels.instance }} has failing hooks."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenthooksfailing
 
+      - alert: BerthAgentDatabaseFailing
+        expr: sum by (namespace, job, instance) (rate(berth_agent_database_check_failures_total[2m])) > 0.1
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The service of the agent {{ $labels.instance }} cannot write to its database."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagentdatabasefailing
+
       - alert: BerthAgentRequestsFailing
         expr: |
           sum by (namespace, job, instance) (rate(berth_agent_errors_total{status=~"5.."}[5m]))

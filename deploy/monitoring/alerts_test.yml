@@ -247,6 +247,8 @@ tests:
         values: 0+0x5 1+0x40
       - series: 'berth_agent_restarts_total{job="docs", instance="a2", reason="exited"}'
         values: 3+0x45
+      - series: 'berth_agent_database_check_failures_total{job="docs", instance="a1"}'
+        values: 0+20x15 300+0x30
       - series: 'berth_agent_hook_failures_total{job="docs", instance="a1", hook="deactivate"}'
         values: 0+1x15 15+0x30
       - series: 'berth_agent_hook_failures_total{job="docs", instance="a2", hook="deactivate"}'
@@ -276,6 +278,14 @@ tests:
               summary: The agent a1 has failing hooks.
               runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagenthooksfailing
       - {alertname: BerthAgentHooksFailing, eval_time: 40m}
+      - alertname: BerthAgentDatabaseFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: docs, instance: a1}
+            exp_annotations:
+              summary: The service of the agent a1 cannot write to its database.
+              runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthagentdatabasefailing
+      - {alertname: BerthAgentDatabaseFailing, eval_time: 40m}
       - alertname: BerthAgentRequestsFailing
         eval_time: 10m
         exp_alerts:

@@ -1,14 +1,17 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
+	"net/http"
 
 	"github.com/berth/berth/internal/healthcheck"
 	"github.com/berth/berth/internal/private"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/lookupclient/peertls"
 )
 
@@ -38,6 +41,15 @@ func (s *Service) newDefaultMonitor(member *lookupclient.Member) *healthcheck.Mo
 		return nil
 	}
 	return healthcheck.NewMonitor(private.Of(member).Health(), check, s.probePeer)
+}
+
+var plainTransport http.RoundTripper = httproute.NewTransport(nil)
+
+// probePeer is a [healthcheck.Probe].
+func (s *Service) probePeer(ctx context.Context, p healthcheck.Peer) (isHealthy bool, _ error) {
+	router := s.Router()
+	answer, err := healthcheck.Ask(ctx, cmp.Or(router.Transport, plainTransport), router.Scheme, p)
+	return err == nil && answer != healthcheck.Failing, err
 }
 
 // peerDialer returns a function that connects as the other processes do. It completes the TLS

@@ -161,7 +161,7 @@ func (s *Service) serveRequests(running context.Context, p *ports, trust *peertl
 			handler = refuseDeliveries(handler)
 		}
 		if at == p.peer && monitor != nil {
-			handler = serveProbes(at.server, monitor, handler)
+			handler = healthcheck.ServeProbes(at.server, func(context.Context) bool { return monitor.IsHealthy() }, handler)
 		}
 		if at == p.peer {
 			httpproxy.CloseUnusedAtShutdown(at.server)

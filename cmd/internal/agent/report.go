@@ -28,10 +28,10 @@ type reporter struct {
 	httpLog  *log.Logger // for net/http, whose messages are mostly about clients that went away
 	warnings *throttle.Limiter[string]
 
-	registry                       *prometheus.Registry
-	received, served               prometheus.Counter
-	connections                    prometheus.Gauge
-	errors, restarts, hookFailures *prometheus.CounterVec
+	registry                           *prometheus.Registry
+	received, served, databaseFailures prometheus.Counter
+	connections                        prometheus.Gauge
+	errors, restarts, hookFailures     *prometheus.CounterVec
 
 	requestSeconds, serviceSeconds prometheus.Observer
 	waiting                        prometheus.Gauge
@@ -53,6 +53,8 @@ func newReporter(logger *slog.Logger) *reporter {
 		errors:   counters("berth_agent_errors_total", "Error responses of the agent itself, by HTTP status.", "status"),
 		restarts: counters("berth_agent_restarts_total",
 			"Restarts of the service, by reason: exited, unhealthy, lease_lost, hook_failed or start_failed.", "reason"),
+		databaseFailures: counters("berth_agent_database_check_failures_total",
+			"Failed checks of the database of berth-state, of which there is one a second.").WithLabelValues(),
 		hookFailures: counters("berth_agent_hook_failures_total", "Hooks that failed or timed out.", "hook"),
 		connections: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "berth_agent_connections",
@@ -65,7 +67,7 @@ func newReporter(logger *slog.Logger) *reporter {
 	for _, reason := range reasons {
 		r.restarts.WithLabelValues(reason) // so that a rate shows the first restart
 	}
-	r.registry.MustRegister(r.received, r.served, r.errors, r.restarts, r.hookFailures, r.connections,
+	r.registry.MustRegister(r.received, r.served, r.errors, r.restarts, r.hookFailures, r.databaseFailures, r.connections,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	r.addRequestMetrics()
 	r.jobs = newJobMetrics(r.registry)

@@ -50,6 +50,7 @@ func withLink(variant string, check func(*timed)) func(*session) {
 		d := s.newTimed()
 		d.open(variant, nil).wantSuccess()
 		check(d)
+		d.do("close") // an old psycopg cannot wait for a descriptor above 1,023
 	}
 }
 

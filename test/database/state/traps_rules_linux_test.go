@@ -96,7 +96,7 @@ func missingClaim(s *session) {
 	load := s.hold(`SELECT (CAST\()?epoch`)
 	read := s.get()
 	load.await()
-	s.exec("DELETE FROM {table}")
+	s.exec("DELETE FROM {table} WHERE identity = 'cart/1'")
 	load.deliver()
 	read.wantError("StateError: .*lacks the claim")
 }

@@ -22,7 +22,8 @@ var triggerTraps = []trap{
 
 // The statements of release 0.12.0, with single spaces.
 const (
-	releasedClaim = `INSERT INTO "{table}" AS stored (identity, epoch, version) VALUES ($1, $2, 0) ` +
+	releasedClaim = `INSERT INTO "{table}" AS stored (identity, epoch, version) SELECT $1, $2, 0 ` +
+		`WHERE $3::bigint IN (0, (SELECT version FROM "{table}" AS id WHERE id.identity = ''berth-table-id'' LIMIT 1)) ` +
 		`ON CONFLICT (identity) DO UPDATE SET epoch = excluded.epoch WHERE stored.epoch < excluded.epoch`
 	releasedWrite = `UPDATE "{table}" SET value = $1, version = version + 1 WHERE identity = $2 AND epoch = $3 AND version = $4`
 )

@@ -34,6 +34,8 @@ const (
 	OpEnded    = "ended"    // reports that an epoch has ended, so that the State drops its copy
 	opTable    = "table"    // connects to the database, and returns the ID of the table
 	opHistory  = "history"  // looks whether the database has lost commits
+	opHealth   = "health"   // asks whether the latest statement has failed
+	opProbe    = "probe"    // runs a write that matches no row
 	opStop     = "stop"     // cancels the call with the same number, and has no reply of its own
 
 	OpScan      = "scan"      // reads a page of the table, and returns the keys that need an alarm
@@ -95,6 +97,7 @@ type Frame struct {
 	IsWritten bool      `json:"isWritten,omitempty"` // the result of OpWriteMark
 
 	HasGoneBack bool   `json:"hasGoneBack,omitempty"` // the result of opHistory, with the Keys whose confirmed writes are gone
+	IsFailing   bool   `json:"isFailing,omitempty"`   // the result of opHealth
 	MissingRow  string `json:"missingRow,omitempty"`  // Error is a [jobrow.MissingCauseError]
 
 	JobsAt         int64              `json:"jobsAt,omitempty"` // like At, for the earliest job or message
