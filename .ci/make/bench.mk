@@ -25,7 +25,7 @@ bench-state: statetools ## Benchmarks: compare Express and FastAPI on berth-stat
 bench-jobs: statetools $(GRAPHILE)/node_modules/.package-lock.json ## Benchmarks: measure jobs and messages in three languages, and compare with graphile-worker, River and the last release: about 20 minutes, Linux; RUN=language/service/row selects rows, and ARGS passes flags
 	@$(INSTALL) uvloop
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'Jobs/$(RUN)' -benchtime 1x -timeout 30m ./state/bench -for 5s $(ARGS)
-	$(GO) -C $(DRIVERS) test -run '^$$' -bench '(WorkRates|FanOut)/$(RUN)' -benchtime 5x -timeout 30m ./state/bench -for 3s $(ARGS)
+	$(GO) -C $(DRIVERS) test -run '^$$' -bench '(WorkRates|WriteCosts|FanOut)/$(RUN)' -benchtime 5x -timeout 30m ./state/bench -for 3s $(ARGS)
 	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'Jobs_Operator/$(RUN)' -benchtime 1x ./state
 
 bench-wide: statetools ## Benchmarks: time each feature through each interface, beside its floor: about twelve minutes, Linux; ROWS=REGEXP selects rows

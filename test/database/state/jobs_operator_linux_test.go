@@ -68,7 +68,7 @@ func (b *bank) wantSoon(command, pattern string) (output string) {
 	return output
 }
 
-// plant writes the row of an idle key that has no alarm, as a restore of the database does.
+// plant writes the row of an idle key that has no alarm, as a restore does that no instance notices.
 func (b *bank) plant(key, column string) {
 	b.T.Helper()
 	_, err := b.database.Exec("INSERT INTO berth_state VALUES ($1, 0, 1, $2)", "account/"+key, column)
@@ -98,7 +98,18 @@ func (b *bank) awaitResult(key, id string) {
 	proctest.Await(b.T, "the job "+id+" has stored no result", func() bool { return b.countLines(key, "done "+id) == 1 })
 }
 
+// awaitFirstSweep waits for the sweep of a kind's first instance, which would wake a planted row. The mark gets one write
+// for its cluster, and two for that sweep.
+func (b *bank) awaitFirstSweep() {
+	b.T.Helper()
+	b.Await("the first sweep", func() error {
+		const query = "SELECT version FROM berth_state WHERE identity = 'berth-sweep-account' AND version >= 3 AND value NOT LIKE '%sweeper%'"
+		return b.database.QueryRow(query).Scan(new(int))
+	})
+}
+
 func (b *bank) repairRestoreAndOutage() {
+	b.awaitFirstSweep()
 	b.plant("restored", columnWith("", plantedJob("lost", -time.Hour)))
 	b.plant("unpaid", columnWith("", failedJob("pay", "provider\x1b[2J\nis down"), plantedJob("expire", 24*time.Hour)))
 	list := b.want("job list --failing", 0, `account/restored +work +- +1-lost +due .*\naccount/unpaid +work +- +1-pay +failed +11 .*provider.*is down\n$`)
