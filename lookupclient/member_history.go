@@ -32,7 +32,7 @@ func (m *Member) watchHistories() {
 		}
 	}
 	for state, names := range kinds {
-		w := &historyWatch{m: m, history: state.scanner(), kinds: names}
+		w := &historyWatch{m: m, history: state.scanner(), kinds: names, losses: state.scanner().Losses()}
 		go func() {
 			for ctxtime.Wait(m.ctx, keywork.HistoryCheckInterval) {
 				w.check(m.ctx)
@@ -44,7 +44,8 @@ func (m *Member) watchHistories() {
 // check ignores the errors of the database. The next check repeats its work, and the claims and writes report an outage.
 func (w *historyWatch) check(ctx context.Context) {
 	// An idle process sends no statement, so that a database which sleeps without them can do so.
-	losses, _ := w.history.CountLosses(ctx, len(w.m.table.loadedRows(w.kinds, 1)) > 0)
+	_ = w.history.Check(ctx, len(w.m.table.loadedRows(w.kinds, 1)) > 0)
+	losses := w.history.Losses()
 	if losses == w.losses {
 		return
 	}

@@ -75,8 +75,6 @@ func (m *Member) describeStates() keywork.Config {
 				MayHaveJobs: k.hasJobs(),
 				Table:       m.newStateTable(name, k),
 				Marks:       k.state.scanner(),
-
-				HasHiddenDeadlines: k.recoversDeadlines(),
 			}
 		}
 	}

@@ -50,9 +50,6 @@ type Kind struct {
 	// Marks stores the kind's mark, even if the kind has no Table. It is nil for an application's own storage, which the
 	// host then compares only with that of the live members.
 	Marks sweep.Marks
-	// HasHiddenDeadlines indicates that only the activation of a key can tell whether its value has a deadline. The
-	// member must then call [Host.NoteAlarmMoved].
-	HasHiddenDeadlines bool
 	// ComputesDeadlines reports whether [Table.Scan] computes deadlines with the application's code, so that a new release
 	// can change them. It may be nil.
 	ComputesDeadlines func() bool

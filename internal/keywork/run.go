@@ -18,8 +18,6 @@ func (h *Host) Run(ctx context.Context) {
 		}
 		if kind.Table != nil {
 			tasks.Go(func() { h.sweepKind(ctx, name) })
-		}
-		if kind.Table != nil && kind.HasHiddenDeadlines {
 			tasks.Go(func() { h.keepStamp(ctx, name) })
 		}
 	}

@@ -11,10 +11,12 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// This file notices a restore of the database for a kind with [Kind.HasHiddenDeadlines]. A quick sweep cannot repair such
-// a kind, and a full sweep activates every key that has a value, which is too much for each start of a service.
+// This file notices a table that has gone back while no process knew its last commits: the service was stopped, or the
+// owners have died with the database's primary. The quick sweep of a first instance covers neither the second case nor the
+// deadlines of a Go kind, which only a full sweep finds. That activates every key with a value, which is too much for each
+// start of a service.
 //
-// A restore strands a deadline only if the deadline's alarm has ended, or was postponed, after the backup. So after such
+// The loss strands a job or a deadline only if its alarm has ended, or was postponed, since then. So after such
 // a move of an alarm, the member raises a number, the stamp, first in a row of the table and then in the cluster. A
 // table with a lower stamp than the cluster's has therefore gone back to before a move.
 
@@ -32,7 +34,7 @@ func (h *Host) NoteAlarmMoved(kind string) { h.signals[kind].alarmMoved.raise() 
 // keepStamp checks the stamp of a kind at the start, and raises it after each move of an alarm, until ctx is done.
 func (h *Host) keepStamp(ctx context.Context, kind string) {
 	hasMoved := false
-	for {
+	for awaitOpen(ctx, h.config.Kinds[kind].Table) {
 		err := h.updateStamp(ctx, kind, hasMoved)
 		if err != nil && !errors.Is(err, ErrNoRecords) {
 			const message = "cannot update the row by which the kind notices a restore of its database, and will retry"
@@ -69,6 +71,7 @@ func (h *Host) updateStamp(ctx context.Context, kind string, hasMoved bool) erro
 	}
 	stamp, _ := strconv.ParseUint(row.Value, 10, 64) // zero for a new row
 	if stamp < record.Stamp {
+		h.config.Log().Warn("the table has gone back in time, as in a restore or a failover, so the kind is swept", "kind", kind)
 		h.signals[kind].wentBack.raise()
 	} else if !hasMoved {
 		return nil

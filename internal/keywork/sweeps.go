@@ -33,10 +33,8 @@ const (
 // sweepKind makes the automatic sweeps of a kind until ctx is done.
 func (h *Host) sweepKind(ctx context.Context, kind string) {
 	table, wentBack := h.config.Kinds[kind].Table, h.signals[kind].wentBack
-	for !table.IsOpen() {
-		if !ctxtime.Wait(ctx, openPollInterval) {
-			return
-		}
+	if !awaitOpen(ctx, table) {
+		return
 	}
 	sweeper := h.newSweeper(kind, table)
 	mayBeInRollout := true
@@ -61,6 +59,16 @@ func (h *Host) sweepKind(ctx context.Context, kind string) {
 			afterRollout(ctx)
 		})
 	}
+}
+
+// awaitOpen returns false if ctx is done before the table has opened.
+func awaitOpen(ctx context.Context, table Table) bool {
+	for !table.IsOpen() {
+		if !ctxtime.Wait(ctx, openPollInterval) {
+			return false
+		}
+	}
+	return true
 }
 
 // runUntilSignal starts work, and waits for the signal. It then cancels the work, but not before the work has had

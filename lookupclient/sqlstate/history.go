@@ -128,14 +128,14 @@ func (h *history) name(id placement.Identity, l loss) {
 	}
 }
 
-func (h *history) CountLosses(ctx context.Context, isInUse bool) (int, error) {
-	err := h.checkWitnesses(ctx, h.witnesses.list(!isInUse))
+func (h *history) Losses() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.losses, err
+	return h.losses
 }
 
-func (h *history) checkWitnesses(ctx context.Context, list []witness) error {
+func (h *history) Check(ctx context.Context, isInUse bool) error {
+	list := h.witnesses.list(!isInUse)
 	if len(list) == 0 {
 		return nil
 	}

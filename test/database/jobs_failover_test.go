@@ -194,3 +194,21 @@ func testReportOfLostWrites(t *testing.T, k *noteKey) {
 		t.Errorf("the key shows the stored value: %v; %d lines report the loss, and %d name the key", isShown, log.count.Load(), named.count.Load())
 	}
 }
+
+// The owner ends with the primary, so no process knows the lost commit. Its replacement is not the kind's first instance.
+func testLostWriteOfEndedOwner(t *testing.T, k *noteKey) {
+	owner := k.start(k.withJobs())
+	k.change(schedule(jobOptions{At: time.Now().Add(time.Minute), Args: "done"}))
+	k.site.exec(t, "CREATE TABLE replica AS SELECT * FROM berth_state")
+	time.Sleep(2 * time.Minute)
+	k.want(0, "done")
+	k.stop() // or the owner would hand the key over
+	k.start(k.withJobs())
+	time.Sleep(2 * time.Minute)
+
+	owner.Stop()
+	k.site.exec(t, "DELETE FROM berth_state; INSERT INTO berth_state SELECT * FROM replica")
+	k.start(k.withJobs())
+	time.Sleep(time.Minute)
+	k.want(0, "done")
+}

@@ -88,6 +88,7 @@ var releaseRows = []jobRow{
 	{"alarm-in-rollback", testAlarmOutlastsRollback},
 	{"timeouts", testJobsAndTimeouts},
 	{"report-of-lost-writes", testReportOfLostWrites},
+	{"lost-write-of-ended-owner", testLostWriteOfEndedOwner},
 	{"own-alarm", testOwnAlarm},
 	{"no-service", testJobsWithoutService},
 }

@@ -90,17 +90,17 @@ func TestTableRecords_RestoredDeadline(t *testing.T) {
 		f := newProductionFleet(t)
 		database := f.newDatabase()
 		database.admin.SetMaxOpenConns(1)
-		holds, err := sqlstate.Open[hold](t.Context(), database.admin)
-		check(t, err)
-		service := &holdService{holds: holds}
 		var loads atomic.Int64
-		kind := holds.Kind(lookupclient.Kind{
-			Alarm:    service.alarm,
-			Activate: func(context.Context, *lookupclient.Activation) error { loads.Add(1); return nil },
-		})
 		// runService runs an instance for a minute, and checks how many keys it has loaded.
 		runService := func(wantLoads int64, meanwhile func()) {
 			t.Helper()
+			holds, err := sqlstate.Open[hold](t.Context(), database.admin)
+			check(t, err)
+			service := &holdService{holds: holds}
+			kind := holds.Kind(lookupclient.Kind{
+				Alarm:    service.alarm,
+				Activate: func(context.Context, *lookupclient.Activation) error { loads.Add(1); return nil },
+			})
 			config := lookupclient.MemberConfig{Name: "m", Address: "m:1", Kinds: map[string]lookupclient.Kind{"cart": kind}, Now: f.cluster.Now}
 			member, err := f.cluster.NewClient("m").Join(t.Context(), config)
 			check(t, err)
@@ -111,6 +111,7 @@ func TestTableRecords_RestoredDeadline(t *testing.T) {
 				t.Errorf("got %d loads, want %d", got, wantLoads)
 			}
 		}
+		runService(0, func() {}) // it creates the table
 		const expired = `SELECT identity FROM berth_state WHERE identity = 'cart/due' AND value LIKE '%true%'`
 		database.exec(t, `INSERT INTO berth_state VALUES ('cart/done', 0, 0, '{"Expired":true}')`)
 		database.exec(t, fmt.Sprintf(`INSERT INTO berth_state VALUES ('cart/due', 0, 0, '{"Expires":%q}')`,

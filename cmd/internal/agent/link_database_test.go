@@ -48,9 +48,16 @@ func TestLink_ReportsLostWritesAndReleasesKey(t *testing.T) {
 }
 
 // fakeDatabase replies to the agent's checks. Its State notices an outage only if it is busy.
-type fakeDatabase struct{ isDown, isBusy atomic.Bool }
+type fakeDatabase struct {
+	isDown, isBusy atomic.Bool
+	stalls         bool // every third reply is late
+	calls          atomic.Int64
+}
 
 func (d *fakeDatabase) handle(_ *fakeState, call link.Frame) link.Frame {
+	if d.stalls && d.calls.Add(1)%3 == 0 {
+		time.Sleep(500 * time.Millisecond)
+	}
 	if call.Op == "probe" && d.isDown.Load() {
 		return link.Frame{Error: "connection refused"}
 	}
@@ -59,18 +66,19 @@ func (d *fakeDatabase) handle(_ *fakeState, call link.Frame) link.Frame {
 
 func TestLink_KeysLeaveServiceWithoutDatabase(t *testing.T) {
 	for _, c := range []struct {
-		name                 string
-		isPeerDown, hasHooks bool
-		wantMove             bool
+		name                         string
+		isPeerDown, hasHooks, stalls bool
+		wantMove                     bool
 	}{
 		{name: "to a healthy peer", wantMove: true},
+		{name: "although the service often stalls", stalls: true, wantMove: true},
 		{name: "not to an idle peer without the database", isPeerDown: true},
 		{name: "not with hooks", hasHooks: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			runLab(t, func(l *lab) {
 				var epochs sync.Map
-				var own, peers fakeDatabase
+				own, peers := fakeDatabase{stalls: c.stalls}, fakeDatabase{}
 				a := l.newLinkAgent("a1", &epochs)
 				if c.hasHooks {
 					a = l.newAgent("a1")

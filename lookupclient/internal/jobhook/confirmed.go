@@ -122,9 +122,10 @@ func (t *Table) CausesOf(ctx context.Context, id placement.Identity, epoch place
 
 // History tells whether a table still has the commits that it has confirmed to this process.
 type History interface {
-	// CountLosses returns how often the table has been found to lack a commit. It first looks for recent commits, unless
-	// it has seen them all, and isInUse is false.
-	CountLosses(ctx context.Context, isInUse bool) (int, error)
+	// Check looks for recent commits, unless it has seen them all, and isInUse is false.
+	Check(ctx context.Context, isInUse bool) error
+	// Losses returns how often the table has been found to lack a commit.
+	Losses() int
 	// FindAhead returns the indexes of the activations that know a commit which the table lacks.
 	FindAhead(ctx context.Context, activations []*Confirmed) ([]int, error)
 	// TakeLost returns the identities that have been found to lack a confirmed write since the previous call.

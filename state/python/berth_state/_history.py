@@ -83,7 +83,7 @@ class History:
         self._witnesses.add(witness)
         has_header = not copy.header.is_empty()
         if identity in self._promised or (has_header and self._copies.is_taken(identity)):
-            self._promised[identity] = _witness_of(identity, copy) if witness.context else witness
+            self._promised[identity] = witness._replace(context=None)
 
     def commit_of(self, owner: Owner) -> dict[str, str] | None:
         """Returns the state of a key's row with a header, for the agent."""
@@ -131,9 +131,10 @@ class History:
         rows = yield from read_versions([w.identity for w in witnesses], self._own.context)
         suspects = [w for w in witnesses if _loss_of(w, rows.get(w.identity))]
         # The read may have reached a replica, or another tenant's table.
-        is_lost = suspects and (
-            yield from self._prove(suspects[0], suspects[0].context or self._own.context)
-        )
+        is_lost = False
+        if suspects:
+            context = self._own.context if suspects[0].context is None else suspects[0].context
+            is_lost = yield from self._prove(suspects[0], context)
         for witness in suspects:
             stored = rows.pop(witness.identity, None)
             if is_lost:

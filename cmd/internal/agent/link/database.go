@@ -25,14 +25,17 @@ func (s *Server) CheckHistory(ctx context.Context, kind string) (hasGoneBack boo
 	return hasGoneBack, lost
 }
 
-// CheckDatabases returns an error if a State's latest statement has failed, and a probe fails too. A State that does not
-// reply to the first question passes, because its process may only be busy.
+// CheckDatabases returns an error if a State's latest statement has failed, and a probe fails too. A State that is slow to
+// reply to the first question may only be busy, so its previous reply counts.
 func (s *Server) CheckDatabases(ctx context.Context) error {
 	for _, l := range s.watchingLinks(func(l *Link) bool { return l.right != rightNone }) {
 		asking, cancel := context.WithTimeout(ctx, healthTimeout)
 		reply, err := l.Call(asking, Frame{Op: opHealth})
 		cancel()
-		if err != nil || !reply.IsFailing {
+		if err == nil {
+			l.isFailing.Store(reply.IsFailing)
+		}
+		if !l.isFailing.Load() {
 			continue
 		}
 		if _, err := l.Call(ctx, Frame{Op: opProbe}); err != nil {

@@ -37,6 +37,8 @@ type Link struct {
 
 	hasCheckedSteps atomic.Bool
 
+	isFailing atomic.Bool // the State's latest reply to opHealth
+
 	mu    sync.Mutex
 	lastN uint64
 	calls map[uint64]*openCall // the agent's calls that have no reply yet, by their N
