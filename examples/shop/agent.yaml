@@ -3,3 +3,5 @@ route:
   - cart=/carts/{key}
   - order=/orders/{key}
   - product=/products/{key}
+# In a shutdown, move the identities before the service stops, up to this many a second.
+leave-rate: 1000

@@ -34,7 +34,7 @@ type StopPlan struct {
 	Step time.Duration
 	// SavesOnExit selects [run.stopTogether], in which all keys wait for the service's exit, instead of
 	// [run.stopKeyByKey]. A service without hooks needs that to save its keys. But --leave-rate promises a
-	// gradual release, so it turns SavesOnExit off too. [run.savesOnExit] also considers the service's States.
+	// gradual release, so it turns SavesOnExit off too.
 	SavesOnExit bool
 }
 

@@ -3,14 +3,13 @@ package agent
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/berth/berth/cmd/internal/agent/service"
 )
 
 // This file has the graceful stop of a run, which precedes both a shutdown of the agent and a restart of
-// the service. There are two lists of steps, and [run.execute] chooses one by [run.savesOnExit].
+// the service. There are two lists of steps, and [run.execute] chooses one by [StopPlan.SavesOnExit].
 //
 // A step that waits returns as soon as it has nothing left to wait for, and at the latest at the point of
 // the [StopPlan] that it gets as an argument. The times in the comments are those of the default flags.
@@ -18,14 +17,6 @@ import (
 //
 // stop_drain.go has the steps during which the keys are still served, and stop_keys.go and
 // stop_rejected.go those that stop and save the keys.
-
-// savesOnExit reports whether the keys must wait for the service's exit. A State has stored each update before its
-// response, so they need not if all kinds have one. A service that still writes on SIGTERM sets --leave-rate 0.
-func (r *run) savesOnExit() bool {
-	lacksState := func(kind string) bool { return !r.links.Stores(kind) }
-	isStored := r.config.LeaveRateIsDefault && !slices.ContainsFunc(r.table.Kinds, lacksState)
-	return r.plan.SavesOnExit && !isStored
-}
 
 // stopTogether stops a service that saves its keys on SIGTERM. The member keeps all keys until the service
 // has exited, so that no next owner loads a key before its save. All keys are unavailable meanwhile, so
@@ -53,7 +44,7 @@ func (r *run) stopTogether() error {
 	return r.terminateAndRelease(r.plan.End - releaseTime)
 }
 
-// stopKeyByKey stops a service with hooks, States or --leave-rate. The member releases each key as soon as its last
+// stopKeyByKey stops a service with hooks or --leave-rate. The member releases each key as soon as its last
 // request and its deactivate hook have ended, so a long request delays only its own key. The service gets
 // SIGTERM afterwards.
 func (r *run) stopKeyByKey() error {

@@ -69,7 +69,7 @@ func (s *shop) startInstances(n int, service proctest.Service, moreFlags ...stri
 	for i := range n {
 		flags := []string{
 			"--route=cart=/carts/{key}", "--route=reminder=/reminders/{key}", "--pass=/admin",
-			"--idle-timeout=2s", "--peer-listen=" + s.Address(),
+			"--leave-rate=1000", "--idle-timeout=2s", "--peer-listen=" + s.Address(),
 		}
 		a := s.NewAgent(fmt.Sprint("a", i+1), service, slices.Concat(flags, s.tls, moreFlags)...)
 		a.Cmd.Env = append(a.Cmd.Env, fmt.Sprint("LIFETIME_MS=", cartLifetime.Milliseconds()),

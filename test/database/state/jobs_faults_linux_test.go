@@ -92,7 +92,7 @@ func startBankOf(t testing.TB, servers int, program string, names ...string) *ba
 			b.agents = append(b.agents, b.newInstanceInGo(program))
 			continue
 		}
-		flags := []string{"--route=account=/accounts/{key}", "--idle-timeout=2s", "--peer-listen=" + b.Address()}
+		flags := []string{"--route=account=/accounts/{key}", "--leave-rate=1000", "--idle-timeout=2s", "--peer-listen=" + b.Address()}
 		b.agents = append(b.agents, b.NewAgent(fmt.Sprint(name, "-", i+1), accountServices[name], slices.Concat(flags, b.tls)...))
 	}
 
