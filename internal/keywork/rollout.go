@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/ctxtime"
-	"github.com/berth/berth/internal/keywork/sweep"
 )
 
 // This file finds the end of a rollout. A new release may compute earlier deadlines from the same values, and the keys
@@ -30,10 +29,8 @@ func (h *Host) awaitRollout(ctx context.Context, kind string) bool {
 		return false
 	}
 	for {
-		listing, cancel := context.WithTimeout(ctx, sweep.CallTimeout)
-		members, err := h.member.LiveMembers(listing)
-		cancel()
-		older := len(h.olderOf(members, kind))
+		members, err := h.listMembers(ctx, kind)
+		older := len(h.olderOf(members))
 		if err == nil && older == 0 {
 			return ctxtime.Wait(ctx, rolloutQuietTime)
 		}

@@ -55,10 +55,35 @@ func (h *Host) sweepKind(ctx context.Context, kind string) {
 	runUntilSignal(ctx, wentBack, 0, atStart)
 	for ctx.Err() == nil {
 		runUntilSignal(ctx, wentBack, restartInterval, func(ctx context.Context) {
-			sweeper.SweepAgain(ctx)
+			h.sweepAfterLoss(ctx, kind, sweeper)
 			afterRollout(ctx)
 		})
 	}
+}
+
+// sweepAfterLoss makes a full sweep of a table that has gone back. An owner may have died with the database's primary. Until
+// its lease expires, a sweep relies on that owner to set the alarms of its keys. So the sweep is repeated after such an expiry.
+func (h *Host) sweepAfterLoss(ctx context.Context, kind string, sweeper *sweep.Member) {
+	owners := h.membersOf(ctx, kind)
+	expiredBy := time.Now().Add(timeToExpire(owners))
+	sweeper.SweepAgain(ctx)
+	ctxtime.Sleep(ctx, time.Until(expiredBy))
+	live := h.membersOf(ctx, kind)
+	hasEnded := func(owner *apiv1.Member) bool {
+		return !slices.ContainsFunc(live, func(m *apiv1.Member) bool { return m.Incarnation == owner.Incarnation })
+	}
+	if ctx.Err() == nil && slices.ContainsFunc(owners, hasEnded) {
+		sweeper.SweepAgain(ctx)
+	}
+}
+
+// timeToExpire returns the time after which those of the members that are dead are no longer listed as live.
+func timeToExpire(members []*apiv1.Member) time.Duration {
+	var leaseLeft time.Duration
+	for _, m := range members {
+		leaseLeft = max(leaseLeft, m.LeaseLeft.AsDuration())
+	}
+	return leaseLeft + expiryMargin
 }
 
 // awaitOpen returns false if ctx is done before the table has opened.
@@ -109,31 +134,31 @@ func (h *Host) newSweeper(kind string, table Table) *sweep.Member {
 // isFirstInstance reports whether no older member of a kind is running. Of several members that start together, only the
 // oldest is the first. A member that was killed stays live until its lease expires, so the result can take that long.
 func (h *Host) isFirstInstance(ctx context.Context, kind string) bool {
-	older := h.olderMembers(ctx, kind)
+	older := h.olderOf(h.membersOf(ctx, kind))
 	if len(older) > 0 {
-		var leaseLeft time.Duration
-		for _, m := range older {
-			leaseLeft = max(leaseLeft, m.LeaseLeft.AsDuration())
-		}
-		ctxtime.Sleep(ctx, leaseLeft+expiryMargin)
-		older = h.olderMembers(ctx, kind)
+		ctxtime.Sleep(ctx, timeToExpire(older))
+		older = h.olderOf(h.membersOf(ctx, kind))
 	}
 	return len(older) == 0 && ctx.Err() == nil
 }
 
-// olderMembers returns the live members of a kind that have joined before this one. It returns none if it cannot tell,
-// because a needless sweep is harmless.
-func (h *Host) olderMembers(ctx context.Context, kind string) []*apiv1.Member {
-	ctx, cancel := context.WithTimeout(ctx, sweep.CallTimeout)
-	defer cancel()
-	members, _ := h.member.LiveMembers(ctx)
-	return h.olderOf(members, kind)
+// membersOf returns the live members of a kind. It returns none if it cannot tell, because a needless sweep is harmless.
+func (h *Host) membersOf(ctx context.Context, kind string) []*apiv1.Member {
+	members, _ := h.listMembers(ctx, kind)
+	return members
 }
 
-// olderOf keeps those members of a kind that have joined before this one.
-func (h *Host) olderOf(members []*apiv1.Member, kind string) []*apiv1.Member {
+func (h *Host) listMembers(ctx context.Context, kind string) ([]*apiv1.Member, error) {
+	ctx, cancel := context.WithTimeout(ctx, sweep.CallTimeout)
+	defer cancel()
+	members, err := h.member.LiveMembers(ctx)
+	return slices.DeleteFunc(members, func(m *apiv1.Member) bool { return !slices.Contains(m.Kinds, kind) }), err
+}
+
+// olderOf keeps those members that have joined before this one.
+func (h *Host) olderOf(members []*apiv1.Member) []*apiv1.Member {
 	self := uint64(h.member.Incarnation())
-	return slices.DeleteFunc(members, func(m *apiv1.Member) bool { return m.Incarnation >= self || !slices.Contains(m.Kinds, kind) })
+	return slices.DeleteFunc(members, func(m *apiv1.Member) bool { return m.Incarnation >= self })
 }
 
 // availableMembers implements [sweep.Member.Available].

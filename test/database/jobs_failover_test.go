@@ -195,20 +195,24 @@ func testReportOfLostWrites(t *testing.T, k *noteKey) {
 	}
 }
 
-// The owner ends with the primary, so no process knows the lost commit. Its replacement is not the kind's first instance.
-func testLostWriteOfEndedOwner(t *testing.T, k *noteKey) {
-	owner := k.start(k.withJobs())
+// The owner dies with the primary, so no process knows the lost commit. Its replacement is not the kind's first instance, and
+// starts while the key still belongs to the dead owner.
+func testLostWriteOfDeadOwner(t *testing.T, k *noteKey) {
+	k.start(k.withJobs())
+	owner := fmt.Sprint("notary-", k.lastID.Load())
+	time.Sleep(time.Minute) // for the sweep of a first instance
 	k.change(schedule(jobOptions{At: time.Now().Add(time.Minute), Args: "done"}))
 	k.site.exec(t, "CREATE TABLE replica AS SELECT * FROM berth_state")
 	time.Sleep(2 * time.Minute)
 	k.want(0, "done")
-	k.stop() // or the owner would hand the key over
-	k.start(k.withJobs())
-	time.Sleep(2 * time.Minute)
-
-	owner.Stop()
-	k.site.exec(t, "DELETE FROM berth_state; INSERT INTO berth_state SELECT * FROM replica")
+	k.do(func(*noteTurn) error { return nil })
 	k.start(k.withJobs())
 	time.Sleep(time.Minute)
+
+	k.cluster.Pause(owner)
+	k.site.exec(t, "DELETE FROM berth_state; INSERT INTO berth_state SELECT * FROM replica")
+	k.start(k.withJobs())
+	time.Sleep(2 * time.Minute) // the lease lasts one
 	k.want(0, "done")
+	k.cluster.Resume(owner)
 }

@@ -88,7 +88,7 @@ var releaseRows = []jobRow{
 	{"alarm-in-rollback", testAlarmOutlastsRollback},
 	{"timeouts", testJobsAndTimeouts},
 	{"report-of-lost-writes", testReportOfLostWrites},
-	{"lost-write-of-ended-owner", testLostWriteOfEndedOwner},
+	{"lost-write-of-dead-owner", testLostWriteOfDeadOwner},
 	{"own-alarm", testOwnAlarm},
 	{"no-service", testJobsWithoutService},
 }
