@@ -9,11 +9,11 @@ import (
 // checkUnexported returns an error if a change has put data into an unexported field that its write would drop.
 // before is the value that the change got, and after is its result.
 //
-// The application declares a cache with the tag json:"-", Prepare or KeepWritten. A field that the store keeps or
-// rebuilds, as through UnmarshalJSON, needs no declaration.
+// The application declares a cache with the tag json:"-", or with KeepWritten. A field that the store keeps, or that
+// UnmarshalJSON or Prepare rebuilds, needs no declaration.
 func (c *stateCell[T]) checkUnexported(before, after T) error {
 	s := c.state
-	if s.Store == nil || s.Prepare != nil || s.KeepWritten {
+	if s.Store == nil || s.KeepWritten {
 		return nil
 	}
 	filled := roundtrip.UnexportedData(after)

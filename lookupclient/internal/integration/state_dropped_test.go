@@ -47,7 +47,8 @@ func redeem(c *coupon) error { c.Paid += 10; c.redeemed = true; return nil }
 
 func TestState_DroppedFieldFailsTheUpdate(t *testing.T) {
 	store := &jsonStore[coupon]{}
-	s := &lookupclient.State[coupon]{Store: store}
+	// A Prepare that fills another field does not excuse the loss.
+	s := &lookupclient.State[coupon]{Store: store, Prepare: func(_ placement.Identity, c *coupon) { c.cached = c.Paid }}
 	update := func(ctx context.Context, a *lookupclient.Activation) error {
 		_, err := s.Update(ctx, a, redeem)
 		return err
@@ -72,19 +73,14 @@ func TestState_DroppedFieldFailsTheUpdate(t *testing.T) {
 
 func TestState_DeclaredCache(t *testing.T) {
 	for name, tt := range map[string]struct {
-		state       lookupclient.State[coupon]
-		change      func(*coupon) error
-		wantWarning bool
+		state  lookupclient.State[coupon]
+		change func(*coupon) error
 	}{
 		"tag":         {change: func(c *coupon) error { c.cached++; return nil }},
 		"KeepWritten": {state: lookupclient.State[coupon]{KeepWritten: true}, change: redeem},
 		"Prepare": {
 			state:  lookupclient.State[coupon]{Prepare: func(_ placement.Identity, c *coupon) { c.redeemed = c.Paid > 0 }},
 			change: redeem,
-		},
-		"Prepare of another field": {
-			state:  lookupclient.State[coupon]{Prepare: func(placement.Identity, *coupon) {}},
-			change: redeem, wantWarning: true,
 		},
 	} {
 		s := &tt.state
@@ -95,8 +91,8 @@ func TestState_DeclaredCache(t *testing.T) {
 				h.t.Errorf("%s: %v", name, err)
 			}
 		})
-		if got := strings.Contains(log, "has dropped data"); got != tt.wantWarning {
-			t.Errorf("%s: got the log %q, want a warning: %v", name, log, tt.wantWarning)
+		if strings.Contains(log, "has dropped data") {
+			t.Errorf("%s: got the log %q, want no warning", name, log)
 		}
 	}
 }

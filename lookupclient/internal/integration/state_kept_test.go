@@ -59,8 +59,8 @@ func TestState_KeepWritten(t *testing.T) {
 
 type hooked struct {
 	Stored int
-	hook   func()
-	other  any `json:"-"`
+	hook   func() `json:"-"`
+	other  any    `json:"-"`
 }
 
 func TestState_ValueWithFunction(t *testing.T) {
