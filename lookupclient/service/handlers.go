@@ -2,6 +2,7 @@ package service
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/berth/berth/lookupclient/httproute"
 	routing "github.com/berth/berth/lookupclient/internal/route"
@@ -68,6 +69,11 @@ func (h *splitHandlers) isPeerRoute(req *http.Request) bool {
 	return pattern != ""
 }
 
+// isProbe reports whether a request is for one of the application's own health checks, which may use either port.
+func (h *splitHandlers) isProbe(req *http.Request) bool {
+	return slices.Contains(probePaths, req.URL.Path) && !h.isPeerRoute(req)
+}
+
 // public returns the handler for Listen. onArrival may be nil.
 func (h *splitHandlers) public(onArrival func(http.Handler) http.Handler) http.Handler {
 	var next http.Handler = http.HandlerFunc(h.servePublic)
@@ -101,7 +107,7 @@ func (h *splitHandlers) servePublic(w http.ResponseWriter, req *http.Request) {
 // servePeer serves a request at PeerListen.
 func (h *splitHandlers) servePeer(w http.ResponseWriter, req *http.Request) {
 	// Every router sends the header. A load balancer does not, and here its users could reach the peer routes.
-	if h.trust == nil && req.Header[headerRoute] == nil {
+	if h.trust == nil && req.Header[headerRoute] == nil && !h.isProbe(req) {
 		const text = "berth: this port is PeerListen, for the other instances; point your load balancer at Listen"
 		http.Error(w, text, http.StatusMisdirectedRequest)
 		return

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -49,7 +50,8 @@ func (s *Service) Run(ctx context.Context) error {
 	defer stopRunning()
 	context.AfterFunc(running, stopRunning) // a second signal then has its default effect
 	err := s.runUntil(running, stopRunning)
-	if errors.Is(err, lookupclient.ErrInvalid) {
+	opErr, isOpErr := errors.AsType[*net.OpError](err)
+	if errors.Is(err, lookupclient.ErrInvalid) || (isOpErr && opErr.Op == "listen") {
 		return env.explain(err)
 	}
 	return err

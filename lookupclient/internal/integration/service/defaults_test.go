@@ -62,6 +62,16 @@ func TestRun_NamesAnInvalidVariable(t *testing.T) {
 	}
 }
 
+func TestRun_NamesTheVariableOfATakenPort(t *testing.T) {
+	c := newCluster(t)
+	first := newShop("first")
+	servicetest.Start(t, c, "first", first)
+	t.Setenv("BERTH_ADMIN_LISTEN", first.PeerListen)
+	if err := newService(c, "second").Run(t.Context()); err == nil || !strings.Contains(err.Error(), "BERTH_ADMIN_LISTEN") {
+		t.Errorf("got %v, want an error with the variable's name", err)
+	}
+}
+
 func TestPeerListen_RejectsARequestOfNoRouter(t *testing.T) {
 	s := newShop("first")
 	servicetest.Start(t, newCluster(t), "first", s)
@@ -70,5 +80,8 @@ func TestPeerListen_RejectsARequestOfNoRouter(t *testing.T) {
 		if !strings.HasPrefix(got, "421") || !strings.Contains(got, "point your load balancer at Listen") {
 			t.Errorf("%s: got %q, want status 421 with the remedy", path, got)
 		}
+	}
+	if got := get(nil, "http://"+s.PeerListen+"/healthz"); strings.HasPrefix(got, "421") {
+		t.Errorf("a health check: got %q, want the application's response", got)
 	}
 }
