@@ -29,7 +29,8 @@ type Change[T any] = func(v *T, key *Key) error
 // its trace.
 //
 // Requests that call Change concurrently share one write. If the handler has called [State.Get], no other update
-// comes between that call and its change. The caller may modify the returned value.
+// comes between that call and its change. The caller may modify the returned value. Do not decide a second change
+// from that value, because other updates can come between two changes: decide inside the function.
 //
 // A new job or message needs an alarm in the cluster, which wakes the key if its owner crashes. If the
 // cluster cannot set that alarm, Change stores nothing, and returns [ErrNotWritten].

@@ -20,7 +20,8 @@ import (
 // Pass the context of a handler or a subscriber. With any other context, the error is [ErrInvalid]. A handler
 // gives up its turn during the loop, so that other requests can change the value, and gets a new turn
 // afterwards. Inside the loop, the handler counts as a subscriber: it has no [Kind.HandlerTimeout], and may
-// change the value only inside [Activation.Do].
+// change the value only inside [Activation.Do]. The last value may be out of date after the loop, so a handler
+// that decides from it calls [State.Get] again.
 func (s *State[T]) Watch(ctx context.Context, a *Activation) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		if err := s.watch(ctx, a, func(v T) bool { return yield(v, nil) }); err != nil {
