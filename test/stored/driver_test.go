@@ -68,7 +68,7 @@ func (d *frozenDatabase) ExecContext(_ context.Context, statement string, args [
 	switch {
 	case strings.HasPrefix(statement, "DELETE"): // no receipt expires
 		return driver.RowsAffected(0), nil
-	case strings.Contains(statement, "berth-table-id"):
+	case strings.Contains(statement, "berth-table-id") && len(args) < 2: // a claim also names that row
 		d.hasNewID = true
 		return driver.RowsAffected(1), nil
 	case strings.Contains(statement, "(identity, epoch, version)"):

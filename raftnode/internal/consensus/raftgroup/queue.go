@@ -32,7 +32,8 @@ var priorityByName = map[protoreflect.Name]priority{
 	"set_alarm": completion, "end_alarm": completion, "clear_alarm": completion,
 	"release_lock": completion, "close_session": completion, "break_lock": completion,
 	"block": completion, "unblock": completion, "set_kind": completion, "set_rebalancer": completion,
-	"revoke": completion, "set_server_settings": completion,
+	"revoke": completion, "set_server_settings": completion, "set_default_strategy": completion,
+	"report_table": completion, "accept_table": completion,
 
 	"place": newWork, "move": newWork, "evict": newWork,
 	"open_session": newWork, "acquire_lock": newWork,
