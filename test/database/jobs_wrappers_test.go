@@ -272,9 +272,10 @@ func testDroppedContextWithoutJobs(t *testing.T, k *noteKey) {
 
 // A shared statement has no context, so each row must have its header before it joins a group.
 func TestJobs_WrappersWithGroups(t *testing.T) {
-	n := newNotary(t, subject{name: "Open+groups", driver: "pgx"})
 	for _, c := range wrapperCases {
-		t.Run(c.name, func(t *testing.T) { c.run(t, n.newKey(t)) })
+		t.Run(c.name, func(t *testing.T) { // a cluster remembers its first table, which differs between the cases
+			c.run(t, newNotary(t, subject{name: "Open+groups", driver: "pgx"}).newKey(t))
+		})
 	}
 }
 

@@ -25,17 +25,18 @@ func (o *office) sellAndMove(prefix string) {
 	}
 }
 
-// partition gives an empty table four hash partitions.
+// partition gives a table four hash partitions.
 func (s *site) partition(t *testing.T, table, key string) {
 	if s.driver == "mysql" {
 		s.exec(t, "ALTER TABLE "+table+" PARTITION BY KEY ("+key+") PARTITIONS 4")
 		return
 	}
 	s.exec(t, "ALTER TABLE "+table+" RENAME TO plain")
-	s.exec(t, "CREATE TABLE "+table+" (LIKE plain INCLUDING ALL) PARTITION BY HASH ("+key+"); DROP TABLE plain")
+	s.exec(t, "CREATE TABLE "+table+" (LIKE plain INCLUDING ALL) PARTITION BY HASH ("+key+")")
 	for i := range 4 {
 		s.exec(t, fmt.Sprintf("CREATE TABLE %[1]s_%[2]d PARTITION OF %[1]s FOR VALUES WITH (MODULUS 4, REMAINDER %[2]d)", table, i))
 	}
+	s.exec(t, "INSERT INTO "+table+" SELECT * FROM plain; DROP TABLE plain")
 }
 
 func TestLayout_Partitions(t *testing.T) {

@@ -112,6 +112,7 @@ func TestTableID_ReplacesAStoppingProcess(t *testing.T) {
 		time.AfterFunc(linger/6, func() { _, _, _ = client.Place(t.Context(), cart(2)) })
 		time.AfterFunc(linger/3, func() { next.wantRows(t, "SELECT identity FROM berth_state WHERE identity LIKE 'cart/%'") })
 		check(t, f.join("new", next.start(t)))
+		synctest.Wait() // the old member gets the response to its leave at the same virtual time
 		select {
 		case <-old.Done():
 		default:
