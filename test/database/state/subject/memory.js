@@ -21,7 +21,8 @@ const client = {
 };
 const emptyPool = Object.assign(new EventEmitter(), { totalCount: 0, connect: async () => client });
 const pool = url ? new pg.Pool({ connectionString: url, allowExitOnIdle: true }) : emptyPool;
-const carts = await State.open(pool, "cart", { items: /** @type {number[]} */ ([]) });
+const options = url ? {} : { groupCommit: false }; // or the State would warn of the empty pool
+const carts = await State.open(pool, "cart", { items: /** @type {number[]} */ ([]) }, options);
 
 v8.setFlagsFromString("--expose-gc");
 function liveBytes() {

@@ -79,7 +79,8 @@ def use_threads(requests: Iterator[dict[str, str]], url: str) -> None:
 
 async def use_asyncio(requests: Iterator[dict[str, str]], url: str) -> None:
     pool = await asyncpg.create_pool(url) if url else EmptyPool()
-    carts = await AsyncState[Any].open(pool, "cart", {"items": []})
+    group_commit = None if url else False  # or the State would warn of the empty pool
+    carts = await AsyncState[Any].open(pool, "cart", {"items": []}, group_commit=group_commit)
 
     async def call() -> None:
         for headers in requests:
