@@ -1,4 +1,4 @@
 kinds:
   - name: applied
-    strategy: balanced
+    strategy: least-loaded
     memberCapacity: unlimited
