@@ -18,9 +18,9 @@ bench-burst: statetools ## Benchmarks: measure how services in Go, Express and F
 	@$(INSTALL) uvloop
 	$(GO) -C $(DRIVERS) test -p 1 -run '^$$' -bench Burst -benchtime 1x -timeout 1h ./bench ./state/bench $(ARGS)
 
-bench-state: statetools ## Benchmarks: compare Express and FastAPI on berth-state with stateless services: about 15 minutes, Linux
+bench-state: statetools ## Benchmarks: compare Express and FastAPI on berth-state with stateless services and the last release: about 20 minutes, Linux
 	@$(INSTALL) balancers uvloop
-	$(GO) -C $(DRIVERS) test -run '^$$' -bench State -benchtime 5x -timeout 1h ./state/bench
+	$(GO) -C $(DRIVERS) test -run '^$$' -bench 'State|WriteCosts' -benchtime 5x -timeout 1h ./state/bench
 
 bench-jobs: statetools $(GRAPHILE)/node_modules/.package-lock.json ## Benchmarks: measure jobs and messages in three languages, and compare with graphile-worker, River and the last release: about 20 minutes, Linux; RUN=language/service/row selects rows, and ARGS passes flags
 	@$(INSTALL) uvloop
