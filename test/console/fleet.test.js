@@ -57,6 +57,7 @@ const shares = "[aria-label=Shares] tbody tr";
 
 before(async () => {
   [server] = await box.servers(1);
+  await berth("kind", "set", "cart", "--strategy", "rendezvous"); // the default would even out the rollout
   await box.fleet(server, "-members", "3", "-kinds", "cart,room", "-placements", "4000", "-alarms", "7");
   tab = await box.open(`http://${server.http}/console/`);
 });
