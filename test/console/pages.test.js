@@ -17,6 +17,7 @@ const open = (hash, options) => box.open(`http://${server.http}/console${hash}`,
 
 before(async () => {
   [server] = await box.dev();
+  await box.berth("kind", "set", "cart", "--strategy", "rendezvous", "--server", server.grpc); // it ranks the candidates
   carts = await place(server, "cart", numbered(120));
   await place(server, "room", numbered(30));
 });
