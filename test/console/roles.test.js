@@ -70,7 +70,7 @@ test("a reader sees every page", async () => {
 test("a reader that is limited to kinds sees only those", async () => {
   const { page, sees, go, check } = await openAs("carts");
   await sees(".legend", /^cart 1other kinds 1$/);
-  for (const [hash, ...texts] of [["#/identity", "cart/docs/1"], ["#/kinds", "rendezvous"], ["#/events", "member joined"], ["#/member?name=shop", "cart1.00×", "member joined"]]) {
+  for (const [hash, ...texts] of [["#/identity", "cart/docs/1"], ["#/kinds", "balanced"], ["#/events", "member joined"], ["#/member?name=shop", "cart1.00×", "member joined"]]) {
     await go(hash);
     for (const text of texts) await sees("tbody", text);
     assert.doesNotMatch(await page.locator("main").innerText(), /secret/);

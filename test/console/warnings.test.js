@@ -30,7 +30,7 @@ test("a warning leads to its kind", async () => {
   await sees("[aria-label='Failed requests'] tr", "roomPlaceNO_ELIGIBLE_MEMBER12");
 
   await go("#/kinds");
-  await sees("[aria-label=Kinds] tbody tr:first-child", "room failing02––12rendezvouszone=marsoff");
+  await sees("[aria-label=Kinds] tbody tr:first-child", "room failing02––12balancedzone=marsoff");
   await sees("dl", /In progress\d+ moves?/);
   await page.getByRole("link", { name: "cart" }).click();
   await sees("[aria-label=Shares] tbody", /host-1.*host-2/);
