@@ -14,7 +14,7 @@ func TestSeededFailovers(t *testing.T) {
 	runSeeded(t, func(w *world) {
 		w.step()
 		if w.intN(6) == 0 {
-			// Half of the failovers come while the step's first message is under way.
+			// Half of the failovers come while the step's first message is in flight.
 			delay := w.upTo([]time.Duration{150 * time.Millisecond, 5 * time.Second}[w.intN(2)])
 			lost := 1 + w.intN([]int{2, 8, 40}[w.intN(3)])
 			time.AfterFunc(delay, func() { w.goBack(lost) })
